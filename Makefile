@@ -156,6 +156,7 @@ MODULE_big = queen
 # The install script, in this order. A file in sql/ that is not named here is an error, and so is the reverse.
 SQL_FILES = sql/00_header.sql \
 	sql/10_tables.sql \
+	sql/12_updated_at.sql \
 	sql/15_triggers.sql \
 	sql/20_types.sql \
 	sql/30_admin.sql \
@@ -197,11 +198,10 @@ SQL_FILES = sql/00_header.sql \
 
 version := $(shell sed -n "s/^default_version = '\(.*\)'$$/\1/p" $(here)/queen.control)
 install_script := queen--$(version).sql
-update_script := $(notdir $(wildcard $(here)/sql/upgrade/queen--*.sql))
-# Released scripts are installed too: updates pass through them, and CREATE EXTENSION may name their version.
-released := $(filter-out %/$(install_script) %/queen_cluster--$(version).sql,$(wildcard $(here)/sql/released/*.sql))
-DATA_built = $(install_script) $(update_script)
-DATA = $(patsubst $(here)/%,%,$(released) $(wildcard $(here)/monitoring/*))
+update_steps := $(sort $(wildcard $(here)/sql/upgrade/from_*.sql))
+update_scripts := $(update_steps:$(here)/sql/upgrade/from_%.sql=build/queen--%--$(version).sql)
+DATA_built = $(install_script) $(update_scripts)
+DATA = $(patsubst $(here)/%,%,$(wildcard $(here)/monitoring/*))
 
 sources := $(patsubst $(here)/src/%,%,$(wildcard $(here)/src/*.cpp $(here)/src/*/*.cpp $(here)/src/*/*/*.cpp))
 # Each folder is compiled as one file, which takes half the time. Left out are the files at the top of the core, which have
@@ -224,7 +224,7 @@ cluster_script := build/queen_cluster--$(version).sql
 cluster_sql := $(sort $(wildcard $(here)/cluster/sql/*.sql))
 cluster_objs := $(patsubst $(here)/cluster/src/%.cpp,build/obj/cluster/%.o,$(wildcard $(here)/cluster/src/*.cpp))
 cluster_library = queen_cluster$(DLSUFFIX)
-cluster_update_script := $(patsubst $(here)/sql/upgrade/%,build/%,$(wildcard $(here)/sql/upgrade/queen_cluster--*.sql))
+cluster_update_script := $(foreach from,1.1 1.2 1.3 1.4,build/queen_cluster--$(from)--$(version).sql)
 DATA += cluster/queen_cluster.control
 DATA_built += $(cluster_script) $(cluster_update_script)
 
@@ -312,8 +312,8 @@ $(cluster_script): $(cluster_sql)
 	@mkdir -p $(@D)
 	@cat $^ >$@.tmp && mv $@.tmp $@
 
-$(cluster_update_script): build/%: $(here)/sql/upgrade/% $(cluster_script) $(here)/tools/cluster_update_script.awk
-	@awk -v install=$(cluster_script) -f '$(here)/tools/cluster_update_script.awk' '$<' >$@.tmp && mv $@.tmp $@
+$(cluster_update_script): build/queen_cluster--%--$(version).sql: $(here)/sql/upgrade/queen_cluster.sql $(cluster_script) $(here)/tools/cluster_update_script.awk
+	@awk -v from=$* -v install=$(cluster_script) -f '$(here)/tools/cluster_update_script.awk' '$<' >$@.tmp && mv $@.tmp $@
 
 all: $(cluster_library)
 install: install-cluster
@@ -373,10 +373,12 @@ print-server-compile: ; @echo '$(subst ','\'',$(compile_server)) $(version_flag)
 $(install_script): $(wildcard $(SQL_FILES:%=$(here)/%)) $(here)/Makefile | sql-list
 	@for f in $(SQL_FILES); do echo; echo "-- $$f"; cat "$(here)/$$f" || exit 1; done >$@.tmp && mv $@.tmp $@
 
-# What an update has in common with an install is written once.
-update_parts = $(sort $(wildcard $(here)/sql/upgrade/$(version)/*.sql))
-$(update_script): %: $(here)/sql/upgrade/% $(update_parts) $(install_script) $(here)/tools/update_script.awk
-	@awk -v install=$(install_script) -f '$(here)/tools/update_script.awk' '$<' $(update_parts) >$@.tmp && mv $@.tmp $@
+# One direct script for each release: its step and the later ones, and what the install script has (sql/README.md).
+update_parts = $(sort $(wildcard $(here)/sql/upgrade/[0-9]*.sql))
+$(update_scripts): build/queen--%--$(version).sql: $(update_steps) $(update_parts) $(install_script) $(here)/tools/update_script.awk
+	@mkdir -p $(@D)
+	@awk -v install=$(install_script) -v steps="$$(printf '%s\n' $(update_steps) | sed -n '/from_$*\.sql$$/,$$p' | tr '\n' ' ')" \
+		-f '$(here)/tools/update_script.awk' $(update_parts) >$@.tmp && mv $@.tmp $@
 
 sql_present = $(patsubst $(here)/%,%,$(wildcard $(here)/sql/*.sql))
 sql-list:

@@ -25,14 +25,14 @@ SCRIPTS = {
     ("push", 1): "{key}SELECT @push({log}, :body, :key)",
     ("pop and ack", 1): "SELECT lease, message FROM @pop({log}, 'g') \\gset\nSELECT @ack(:lease)",
     ("enqueue", 1): "SELECT @enqueue({jobs}, :body)",
-    ("dequeue and acknowledge", 1):
-        "SELECT message_id, receipt, message FROM @dequeue({jobs}) \\gset\nSELECT @acknowledge(:message_id, :receipt)",
+    ("dequeue and complete", 1):
+        "SELECT message_id, receipt, message FROM @dequeue({jobs}) \\gset\nSELECT @complete(:message_id, :receipt)",
     ("empty pop", 1): "SELECT lease, message FROM @pop({empty}, 'g')",
     ("push", 100): "{key}SELECT @push_batch({log}, :body, :key)",
     ("pop and ack", 100): "SELECT lease, message FROM @pop({log}, 'g', 100) \\aset\nSELECT @ack(:lease)",
     ("enqueue", 100): "SELECT @enqueue_batch({jobs}, :body)",
-    ("dequeue and acknowledge", 100): """SELECT array_agg(message_id) AS ids, array_agg(receipt) AS receipts,
-        json_agg(message) FROM @dequeue({jobs}, 100) \\gset\nSELECT @acknowledge_batch(:ids, :receipts)"""}
+    ("dequeue and complete", 100): """SELECT array_agg(message_id) AS ids, array_agg(receipt) AS receipts,
+        json_agg(message) FROM @dequeue({jobs}, 100) \\gset\nSELECT @complete_batch(:ids, :receipts)"""}
 ROWS = int(os.environ.get("ROWS", len(SCRIPTS)))
 Costs = dict[tuple[str, int], list[list[float]]]
 
@@ -70,7 +70,7 @@ class Client:
 
     def backlog(self) -> int:
         return int(self.session.value(f"""SELECT (SELECT lag FROM {self.schema}.list_groups('log'))
-            + (SELECT sum(ready + in_flight) FROM {self.schema}.count_messages('jobs'))"""))
+            + (SELECT sum(count) FROM {self.schema}.count_jobs('jobs'))"""))
 
     def run(self, name: str, batch: int, calls: int, groups: list[list[Server]]) -> tuple[int, list[float]]:
         """The number of messages, and the microseconds of each group of servers."""
@@ -96,7 +96,7 @@ class Client:
         if takes:
             self.session.rows(f"SELECT {self.schema}.seek_to_end('log', 'g')")
             while self.session.rows(f"""
-                    SELECT {self.schema}.acknowledge_batch(array_agg(message_id), array_agg(receipt))
+                    SELECT {self.schema}.complete_batch(array_agg(message_id), array_agg(receipt))
                     FROM {self.schema}.dequeue('jobs', 1000) HAVING count(*) > 0"""):
                 pass
         return [(long - short) / (many - few) for short, long in zip(for_few, for_many)]

@@ -31,7 +31,7 @@ async function round(isTyped) {
   const handled = new Promise((resolve) => { handle = () => --left || resolve(); });
   await Promise.all([handled, ...Array.from({ length: PRODUCERS }, () => produce(isTyped))]);
   // the last completions are still on their way
-  while (await value("SELECT sum(ready + in_flight) FROM queen.count_messages('jobs')"));
+  while (await value("SELECT sum(count) FROM queen.count_jobs('jobs') WHERE state IN ('ready', 'running', 'retrying')"));
   return JOBS / (performance.now() - began) * 1000;
 }
 

@@ -142,7 +142,7 @@ SELECT $used AS before \gset
 DO \$\$ DECLARE d queen.delivery; BEGIN FOR i IN 1..$worked LOOP
 	SELECT * INTO STRICT d FROM queen.dequeue('jobs');
 	COMMIT;
-	PERFORM queen.acknowledge(d.message_id, d.receipt);
+	PERFORM queen.complete(d.message_id, d.receipt);
 	COMMIT;
 END LOOP; END \$\$;
 SELECT ($used - :before) / 1000.0 / $worked;

@@ -30,7 +30,7 @@ part_fair() {
 				WHILE missing > 0 LOOP
 					SELECT * INTO STRICT taken FROM queen.dequeue('q');
 					COMMIT;
-					ASSERT queen.acknowledge(taken.message_id, taken.receipt);
+					ASSERT queen.complete(taken.message_id, taken.receipt);
 					COMMIT;
 					missing := missing - (taken.headers ->> 'queen_key' <> 'large')::int;
 					ms := 1000 * extract(epoch FROM clock_timestamp() - began);
@@ -71,7 +71,7 @@ make_claim() {
 				began := clock_timestamp();
 				SELECT * INTO STRICT taken FROM queen.dequeue(queue);
 				COMMIT;
-				ASSERT queen.acknowledge(taken.message_id, taken.receipt);
+				ASSERT queen.complete(taken.message_id, taken.receipt);
 				COMMIT;
 				us := us + 1e6 * date_part('epoch', clock_timestamp() - began);
 				claims := claims + 1;
@@ -85,7 +85,7 @@ make_claim() {
 part_claim() {
 	local database count i holder
 	script churn "SELECT array_agg(message_id) AS ids, array_agg(receipt) AS receipts, array_agg(headers ->> 'queen_key') AS keys FROM queen.dequeue(:queue, 100) \gset" \
-		"SELECT count(*) FROM queen.acknowledge_batch(:ids, :receipts);" \
+		"SELECT count(*) FROM queen.complete_batch(:ids, :receipts);" \
 		"SELECT count(queen.enqueue(:queue, :message, key => k)) FROM unnest(:keys::text[]) k;"
 	for database in clean held; do
 		use_database "$database"

@@ -28,7 +28,7 @@ execute "CREATE PROCEDURE fill(queue text, keys int) LANGUAGE plpgsql AS \$\$
 	"CREATE PROCEDURE drain(queue text, missing int) LANGUAGE plpgsql AS \$\$
 	BEGIN
 		WHILE missing > 0 LOOP
-			missing := missing - count(*) FROM queen.dequeue(queue, 1000) WHERE queen.acknowledge(message_id, receipt);
+			missing := missing - count(*) FROM queen.dequeue(queue, 1000) WHERE queen.complete(message_id, receipt);
 			COMMIT;
 		END LOOP;
 	END \$\$" \
@@ -43,7 +43,7 @@ execute "CREATE PROCEDURE fill(queue text, keys int) LANGUAGE plpgsql AS \$\$
 			COMMIT;
 			SELECT * INTO STRICT taken FROM queen.dequeue(queue);
 			COMMIT;
-			ASSERT taken.message = '0' AND queen.acknowledge(taken.message_id, taken.receipt), 'a key has exceeded its rate';
+			ASSERT taken.message = '0' AND queen.complete(taken.message_id, taken.receipt), 'a key has exceeded its rate';
 			COMMIT;
 		END LOOP;
 		us := since(began) / jobs;
@@ -98,7 +98,7 @@ part_transaction() {
 			began timestamptz := clock_timestamp();
 		BEGIN
 			FOR i IN 1..jobs LOOP
-				ASSERT queen.acknowledge(message_id, receipt) FROM queen.dequeue('long');
+				ASSERT queen.complete(message_id, receipt) FROM queen.dequeue('long');
 			END LOOP;
 			RETURN since(began) / jobs;
 		END \$\$"

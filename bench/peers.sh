@@ -70,7 +70,7 @@ script polling "$pop) \gset" '\if :n' "SELECT queen.ack(:lease);" '\endif'
 script waiting "$pop) \gset" '\if :n' "SELECT queen.ack(:lease);" '\else' "CALL queen.wait('q', timeout => '100 ms');" '\endif'
 script one_commit "$take, coalesce('{' || min(lease::text) || '}', '{}') AS leases FROM queen.pop('q', max_messages => :batch, ack => :leases) \gset"
 script work "$take, array_agg(message_id) AS ids, array_agg(receipt) AS receipts FROM queen.dequeue('q', :batch) \gset" \
-	'\if :n' "SELECT count(*) FROM queen.acknowledge_batch(:ids, :receipts);" '\endif'
+	'\if :n' "SELECT count(*) FROM queen.complete_batch(:ids, :receipts);" '\endif'
 script pgmq "$take, array_agg(msg_id) AS ids FROM pgmq.read('q', 30, :batch) \gset" \
 	'\if :n' "SELECT count(*) FROM pgmq.delete('q', :ids::bigint[]);" '\endif'
 script pgq "SELECT pgq.next_batch('q', 'c') AS id \gset" "SELECT ev_data FROM pgq.get_batch_events(:id);" "SELECT pgq.finish_batch(:id);"

@@ -30,7 +30,7 @@ for pid in $$ "${postmaster[@]}"; do taskset -cp "${cores%%[-,]*}" "$pid" >/dev/
 job_script() { # job_script NAME BATCH ENQUEUE
 	script "$1" "$3" \
 		"SELECT array_agg(message_id) AS ids, array_agg(receipt) AS receipts, string_agg(message::text, '') AS body FROM queen.dequeue('$1', $2) \\gset" \
-		"SELECT count(*) FROM queen.acknowledge_batch(:ids::uuid[], :receipts::uuid[]);"
+		"SELECT count(*) FROM queen.complete_batch(:ids::uuid[], :receipts::uuid[]);"
 }
 log_script() { # log_script NAME BATCH PUSH
 	script "$1" "$3" \

@@ -20,13 +20,13 @@ execute "DO \$\$ BEGIN FOR i IN 1..$batches LOOP
 END LOOP; END \$\$"
 filled=$(megabytes)
 execute "DO \$\$ BEGIN FOR i IN 1..$batches LOOP
-	PERFORM queen.acknowledge_batch(array_agg(message_id), array_agg(receipt)) FROM queen.dequeue_many('backlog', 1000);
+	PERFORM queen.complete_batch(array_agg(message_id), array_agg(receipt)) FROM queen.dequeue_many('backlog', 1000);
 	COMMIT;
 END LOOP; END \$\$" "SELECT queen.enqueue('stays', '1') FROM generate_series(1, 10)"
 drained=$(megabytes) began=$SECONDS
 [ "$(answer 'SELECT count(*) FROM queen.messages')" = 10 ] || die "the backlog was not drained"
 
-script light "SELECT queen.enqueue('light', '1');" "SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('light');"
+script light "SELECT queen.enqueue('light', '1');" "SELECT queen.complete(message_id, receipt) FROM queen.dequeue('light');"
 kept=$drained before=0
 while ((SECONDS - began < limit && (kept * 5 > drained || kept < before))); do
 	run light 1 off -R 20 -T 10 --log --log-prefix="$dir/times"

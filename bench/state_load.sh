@@ -21,7 +21,7 @@ SQL
 	cat >"$dir/take.sql" <<'SQL'
 SELECT count(*) AS n, array_agg(message_id) AS ids, array_agg(receipt) AS receipts FROM queen.dequeue('load', :batch) \gset
 \if :n
-SELECT count(*) FROM queen.acknowledge_batch(:ids::uuid[], :receipts::uuid[]);
+SELECT count(*) FROM queen.complete_batch(:ids::uuid[], :receipts::uuid[]);
 \endif
 SQL
 	cat "$dir/put.sql" "$dir/take.sql" >"$dir/single.sql"

@@ -100,7 +100,7 @@ lateness() {
 	release
 	execute "SELECT queen.drop_queue('locked' || i) FROM $locked"
 
-	execute "SELECT queen.create_queue('cron')" "SELECT queen.schedule_cron('cron', 'k' || i, '@every 1s', '1') FROM $rules" "SELECT pg_sleep($each + 1)"
+	execute "SELECT queen.create_queue('cron')" "SELECT queen.declare_cron('cron', 'k' || i, '@every 1s', '1') FROM $rules" "SELECT pg_sleep($each + 1)"
 	row "${RULES:-100} cron rules, each once a second" "$(lateness_of cron)" ""
 	execute "SELECT queen.drop_queue('cron')"
 

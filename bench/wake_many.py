@@ -16,7 +16,7 @@ names = [f'many_{kind}_{n}' for n in range(count)]
 queue = names[count // 2]
 array = "'{" + ','.join(names) + "}'"
 put = f"SELECT queen.{'enqueue' if kind == 'work' else 'push'}('{queue}', '1')"
-take = (f"SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('{queue}')" if kind == 'work'
+take = (f"SELECT queen.complete(message_id, receipt) FROM queen.dequeue('{queue}')" if kind == 'work'
         else f"SELECT queen.pop('{queue}', auto_ack => true)")
 calls = [f"CALL queen.wait('{queue}')", f'CALL queen.wait_any({array})']
 

@@ -26,21 +26,21 @@ SQL
 cat >"$dir/queen_take.sql" <<'SQL'
 SELECT count(*) AS n, array_agg(message_id) AS ids, array_agg(receipt) AS receipts, string_agg(message::text, '') AS body FROM queen.dequeue(:queue, :batch) \gset
 \if :n
-SELECT count(*) FROM queen.acknowledge_batch(:ids::uuid[], :receipts::uuid[]);
+SELECT count(*) FROM queen.complete_batch(:ids::uuid[], :receipts::uuid[]);
 \endif
 SQL
 cat >"$dir/round.sql" <<'SQL'
 SELECT queen.enqueue('held', '{"order": 4711, "state": "paid", "note": "two hundred bytes or so of a message, as an application would enqueue it"}');
 SELECT count(*) AS n, array_agg(message_id) AS ids, array_agg(receipt) AS receipts FROM queen.dequeue('held') \gset
 \if :n
-SELECT count(*) FROM queen.acknowledge_batch(:ids::uuid[], :receipts::uuid[]);
+SELECT count(*) FROM queen.complete_batch(:ids::uuid[], :receipts::uuid[]);
 \endif
 SQL
 
 cat >"$dir/claim.sql" <<'SQL'
 SELECT queen.enqueue(:queue, '{"order": 4711, "state": "paid", "note": "two hundred bytes or so of a message, as an application would enqueue it"}');
 SELECT message_id, receipt, message FROM queen.dequeue(:queue) \gset
-SELECT queen.acknowledge(:message_id::uuid, :receipt::uuid);
+SELECT queen.complete(:message_id::uuid, :receipt::uuid);
 SQL
 
 tidy() { execute "VACUUM ANALYZE queen.messages"; }
@@ -63,7 +63,7 @@ part_claim() {
 			fill "of $backlog" "$backlog"
 			run claim 1 off -T $(((each + 4) / 5)) -D queue="of $backlog"
 			run claim 1 off -r -T "$each" -D queue="of $backlog"
-			note "$backlog" "$(awk '/dequeue|acknowledge/ { us += 1000 * $1 } END { print us }' "$dir/report")"
+			note "$backlog" "$(awk '/dequeue|complete/ { us += 1000 * $1 } END { print us }' "$dir/report")"
 		done
 	done
 	head_row "messages in the queue" "dequeue + acknowledge, µs"

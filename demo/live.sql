@@ -13,9 +13,9 @@ SELECT queen.create_queue(name, kind, options::jsonb) FROM (VALUES
 SELECT queen.subscribe('orders', g) FROM unnest('{billing,shipping,search-index}'::text[]) g;
 SELECT queen.subscribe('page-views', 'analytics');
 
-SELECT queen.schedule_cron('reports', 'sales-by-region', '*/5 * * * *', '{"report": "sales by region"}');
-SELECT queen.schedule_cron('reports', 'low-stock', '@every 90s', '{"report": "low stock"}');
-SELECT queen.schedule_cron('mail', 'weekly-digest', '0 8 * * mon', '{"template": "digest"}', 'Europe/Berlin');
+SELECT queen.declare_cron('reports', 'sales-by-region', '*/5 * * * *', '{"report": "sales by region"}');
+SELECT queen.declare_cron('reports', 'low-stock', '@every 90s', '{"report": "low stock"}');
+SELECT queen.declare_cron('mail', 'weekly-digest', '0 8 * * mon', '{"template": "digest"}', 'Europe/Berlin');
 
 CREATE SEQUENCE shop.order_number START 4711;
 
@@ -88,7 +88,7 @@ DECLARE
 BEGIN
 	PERFORM CASE WHEN error IS NULL THEN queen.complete(job.message_id, job.receipt)
 		WHEN error LIKE 'invalid%' OR error LIKE 'not a%' THEN queen.fail(job.message_id, job.receipt, error)
-		ELSE queen.reject(job.message_id, job.receipt, error) END;
+		ELSE queen.retry(job.message_id, job.receipt, error => error) END;
 END $$;
 
 /* A worker for jobs that take about so many seconds. */

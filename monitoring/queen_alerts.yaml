@@ -6,7 +6,7 @@ groups:
     interval: 15s
     rules:
       # The problems that need a hand: 0 if dismissed. They are kept for two minutes, so that a relapse or a missed scrape begins no second alert.
-      # The server has already waited, so their alerts need no "for". Where the series without a code is missing, as before 1.4, other metrics decide.
+      # The server has already waited, so their alerts need no "for". Where the series without a code is missing, as while a table is locked, other metrics decide.
       - record: queen:problems
         expr: max without (severity) (last_over_time(queen_problem_open{severity!="notice"}[2m]))
 
@@ -36,14 +36,12 @@ groups:
             $labels.instance $labels.datname $labels.tenant $labels.queue $labels.type | query }}{{ with .Labels.cause }}: {{ . }}{{ end }}{{ end }}
           description: "A fifth of the attempts fail, or more. queen.list_job_causes() groups their errors."
 
-      # For failures that are spread over many types. Counters decide only where the server does not: in logs, and before version 1.3.
-      # Since 1.4 a group gets two more minutes, in which a consumer that always fails blocks its partitions, and has that alert.
+      # For failures that are spread over many types. Counters decide only in logs, where the server does not.
+      # A group gets two more minutes, in which a consumer that always fails blocks its partitions, and has that alert.
       - alert: QueenMostAttemptsFail
         expr: |
           (
             max without (cause) (queen_queue_trouble_failures)
-            or (sum without (priority) (increase(queen_queue_rejections_total{priority!=""}[2m]) - increase(queen_queue_messages_completed_total[2m])) >= 10
-              unless on (instance, datname) queen_counted_job_types)
             or (increase(queen_group_rejections_total[2m]) - increase(queen_group_messages_completed_total[2m]) >= 10
               unless ((increase(queen_group_rejections_total[2m] offset 2m) - increase(queen_group_messages_completed_total[2m] offset 2m) < 10
                 or queen_group_rejections_total unless queen_group_rejections_total offset 3m) and on (instance, datname) queen:problems{code=""}))
@@ -226,7 +224,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Messages of queue {{ $labels.queue }} became dead letters"
-          description: "queen.list_dead() has them with their errors."
+          description: "queen.search_dead() has them with their errors."
 
       # Unlike QueenMessagesDie, it lasts as long as the flow is stuck. A scrape lacks the metric while a table is locked.
       - alert: QueenFlowIsHeldUp
@@ -246,7 +244,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Jobs of queue {{ $labels.queue }} reached the end of their time to live before they were done"
-          description: "Consumers are gone or too slow, or the queue is paused. queen.list_dead() has those that were kept: see the option on_expiry."
+          description: "Consumers are gone or too slow, or the queue is paused. queen.search_dead() has those that were kept: see the option on_expiry."
 
       - alert: QueenGroupIsUnused
         expr: |

@@ -13,8 +13,8 @@ queen_queue:
       q.messages AS stored_messages, q.dead AS dead_letters, q.timers, q.oldest_ready_age AS oldest_ready_age_seconds, q.oldest_in_flight_age AS oldest_in_flight_age_seconds,
       q.added AS messages_added_total, q.added_bytes AS bytes_added_total, q.delivered AS deliveries_total, q.redelivered AS redeliveries_total,
       q.completed AS messages_completed_total, q.rejected AS rejections_total, q.dead_lettered AS messages_dead_lettered_total, q.expirations AS expirations_total,
-      (SELECT lapsed FROM (SELECT q.*) v) AS lapsed_messages -- the view's column or, before ALTER EXTENSION queen UPDATE to 1.1, the constant
-    FROM queen.pg_stat_queen_queues q, (SELECT 0 AS lapsed) version_1_0
+      q.lapsed AS lapsed_messages
+    FROM queen.pg_stat_queen_queues q
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
@@ -37,7 +37,7 @@ queen_queue:
     - deliveries_total: { usage: "COUNTER", description: "Messages popped, by whatever group, or dequeued" }
     - redeliveries_total: { usage: "COUNTER", description: "Deliveries that were not the message's first" }
     - messages_completed_total: { usage: "COUNTER", description: "Messages acknowledged; of a log once by each group" }
-    - rejections_total: { usage: "COUNTER", description: "Deliveries that ended in a nack or reject" }
+    - rejections_total: { usage: "COUNTER", description: "Deliveries that ended in a nack or retry" }
     - messages_dead_lettered_total: { usage: "COUNTER", description: "Messages that went to the dead letters" }
     - expirations_total: { usage: "COUNTER", description: "Messages of a work queue whose time to live ended; they were deleted, or became dead letters" }
 
@@ -52,15 +52,12 @@ queen_queue_stored:
     - queue: { usage: "LABEL", description: "Queue" }
     - bytes: { usage: "GAUGE", description: "What the messages of a log take, compressed; an estimate" }
 
-# This family and the next have no series before ALTER EXTENSION queen UPDATE to 1.2: a column that the view lacks is taken from version_1_1.
 queen_jobs:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN q.tenant <> '00000000-0000-0000-0000-000000000000' THEN q.tenant::text END AS tenant,
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(q.queue, 'SQL_ASCII'), 'escape') ELSE q.queue END AS queue, q.priority,
       q.scheduled, q.running, q.retrying, q.waiting, q.cancelled AS cancelled_total, q.cancelled_early AS cancelled_early_total, q.replaced AS replaced_total, q.discarded AS discarded_total
-    FROM (SELECT NULL::bigint AS scheduled, 0 AS running, 0 AS retrying, 0 AS waiting, 0 AS cancelled, 0 AS cancelled_early, 0 AS replaced, 0 AS discarded) version_1_1,
-      LATERAL (SELECT tenant, queue, priority, scheduled, running, retrying, waiting, cancelled, cancelled_early, replaced, discarded FROM queen.pg_stat_queen_queues) q
-    WHERE q.scheduled IS NOT NULL
+    FROM queen.pg_stat_queen_queues q WHERE q.scheduled IS NOT NULL
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
@@ -75,7 +72,7 @@ queen_jobs:
     - replaced_total: { usage: "COUNTER", description: "Jobs that gave way to a newer one with the same dedup_key" }
     - discarded_total: { usage: "COUNTER", description: "Jobs that expired and left no dead letter" }
 
-# These five families need version 1.3. Applications choose their types, so each query has a LIMIT; together they give at most 11,001 series.
+# Applications choose their types, so each of the next five queries has a LIMIT; together they give at most 11,001 series.
 queen_job_type:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN t.tenant <> '00000000-0000-0000-0000-000000000000' THEN t.tenant::text END AS tenant,
@@ -166,7 +163,7 @@ queen_flow_trouble:
       greatest(EXTRACT(epoch FROM pg_catalog.clock_timestamp() - p.since), 0) AS seconds
     FROM queen.list_problems(max_rows => 10000) p
     WHERE p.code = 'needs_dead_job'
-      AND EXISTS (SELECT FROM (SELECT 0 AS waiting) version_1_2, LATERAL (SELECT FROM queen.pg_stat_queen_queues WHERE waiting > 0) q)
+      AND EXISTS (SELECT FROM queen.pg_stat_queen_queues WHERE waiting > 0)
       AND EXISTS (SELECT FROM queen.pg_stat_queen_queues WHERE dead > 0)
       AND NOT EXISTS (SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation JOIN pg_catalog.pg_database d ON d.oid = l.database
         WHERE l.mode = 'AccessExclusiveLock' AND c.relnamespace = 'queen'::pg_catalog.regnamespace AND d.datname = pg_catalog.current_database())
@@ -177,7 +174,7 @@ queen_flow_trouble:
     - queue: { usage: "LABEL", description: "Queue of the jobs that wait" }
     - seconds: { usage: "GAUGE", description: "For how long a job has waited for one that is dead; absent otherwise" }
 
-# Needs version 1.4. The row without a code tells "all is well" from a scrape that has met a lock, or an older version.
+# The row without a code tells "all is well" from a scrape that has met a lock.
 queen_problem:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN p.tenant <> '00000000-0000-0000-0000-000000000000' THEN p.tenant::text END AS tenant,
@@ -201,7 +198,6 @@ queen_problem:
     - severity: { usage: "LABEL", description: "critical, warning or notice" }
     - open: { usage: "GAUGE", description: "Problems of queen.stat_problems(); 0 once they are dismissed, absent when they have ended. The series without a code is always 0" }
 
-# Needs version 1.4.
 queen_demand:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN d.tenant <> '00000000-0000-0000-0000-000000000000' THEN d.tenant::text END AS tenant,
@@ -221,7 +217,7 @@ queen_consumer:
     SELECT pg_catalog.current_database() AS datname, CASE WHEN q.tenant <> '00000000-0000-0000-0000-000000000000' THEN q.tenant::text END AS tenant,
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(q.queue, 'SQL_ASCII'), 'escape') ELSE q.queue END AS queue,
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(q.consumer_group, 'SQL_ASCII'), 'escape') ELSE q.consumer_group END AS consumer_group, q.consumers AS sessions
-    FROM (SELECT NULL::bigint AS consumers) version_1_1, LATERAL (
+    FROM (
       SELECT tenant, queue, NULL AS consumer_group, consumers FROM queen.pg_stat_queen_queues WHERE priority = 'high'
       UNION ALL
       SELECT tenant, queue, consumer_group, consumers FROM queen.pg_stat_queen_groups) q
@@ -233,14 +229,13 @@ queen_consumer:
     - consumer_group: { usage: "LABEL", description: "Consumer group; none of a work queue" }
     - sessions: { usage: "GAUGE", description: "Sessions that wait for messages, work on some, or have asked in the last five minutes; those of one worker count as one; at least 1 with a handler; absent if unknown" }
 
-# Needs version 1.3.
 queen_handler:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN h.tenant <> '00000000-0000-0000-0000-000000000000' THEN h.tenant::text END AS tenant,
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(h.queue, 'SQL_ASCII'), 'escape') ELSE h.queue END AS queue,
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(h.consumer_group, 'SQL_ASCII'), 'escape') ELSE h.consumer_group END AS consumer_group,
       pg_catalog.cardinality(h.pids) AS processes, (h.state = 'blocked')::int AS blocked, (h.state = 'waiting')::int AS waiting, (h.state = 'off')::int AS switched_off
-    FROM queen.stat_handlers('{"skip_locked": true}') h
+    FROM queen_internal.stat_handlers('{"skip_locked": true}') h
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
@@ -260,8 +255,8 @@ queen_group:
       g.oldest_ready_age AS oldest_ready_age_seconds, g.oldest_in_flight_age AS oldest_in_flight_age_seconds,
       g.delivered AS deliveries_total, g.redelivered AS redeliveries_total, g.completed AS messages_completed_total, g.rejected AS rejections_total,
       g.dead_lettered AS messages_dead_lettered_total,
-      (SELECT unused FROM (SELECT g.*) v)::int AS unused -- the view's column or, before ALTER EXTENSION queen UPDATE to 1.1, the constant
-    FROM queen.pg_stat_queen_groups g, (SELECT false AS unused) version_1_0
+      g.unused::int AS unused
+    FROM queen.pg_stat_queen_groups g
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
@@ -298,7 +293,7 @@ queen_collector:
 
 queen_limits:
   query: |
-    SELECT pg_catalog.current_database() AS datname, (queen.stat_limit_overflows() > 0)::int AS overflowing
+    SELECT pg_catalog.current_database() AS datname, (queen_internal.stat_limit_overflows() > 0)::int AS overflowing
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - overflowing: { usage: "GAUGE", description: "1 if keys, leases or rates did not fit into queen.limits_size in the last five minutes" }
@@ -340,7 +335,7 @@ queen_timer:
     SELECT pg_catalog.current_database() AS datname, CASE WHEN t.tenant <> '00000000-0000-0000-0000-000000000000' THEN t.tenant::text END AS tenant,
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.queue, 'SQL_ASCII'), 'escape') ELSE t.queue END AS queue,
       t.fired AS fired_total, t.failed AS failed_attempts_total, t.dead AS dead_lettered_total, t.dropped AS dropped_total
-    FROM queen.stat_timers() t
+    FROM queen_internal.stat_timers() t
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
@@ -388,7 +383,7 @@ queen_counts:
 queen_hotlist:
   query: |
     SELECT pg_catalog.current_database() AS datname, p.candidates AS places, p.candidates_used AS places_used, p.refused_candidates AS refused_candidates_total,
-      p.by_tables_full AS pops_by_tables_total, (SELECT coalesce(sum(h.reseed_repairs), 0) FROM queen.stat_hotlist() h) AS repairs_total
+      p.by_tables_full AS pops_by_tables_total, (SELECT coalesce(sum(h.reseed_repairs), 0) FROM queen_internal.stat_hotlist() h) AS repairs_total
     FROM queen.pg_stat_queen_hotlist_pool p
   master: true
   metrics:
@@ -406,7 +401,7 @@ queen_cluster_node:
     SELECT pg_catalog.current_database() AS datname, n.node AS node_number, (n.state = 'up')::int AS up, (n.state = 'failing')::int AS refusing, n.buckets, n.moving AS moving_buckets
     FROM XMLTABLE('/table/row' PASSING pg_catalog.query_to_xml('SELECT node, state, buckets, moving FROM queen_cluster.list_nodes()', false, false, '')
       COLUMNS node text, state text, buckets bigint, moving bigint) n
-    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion <> '1.1' AND srvname = extname)
+    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND srvname = extname)
   metrics:
     - datname: { usage: "LABEL", description: "Database of the proxy" }
     - node_number: { usage: "LABEL", description: "Node" }
@@ -420,7 +415,7 @@ queen_cluster_hints:
     SELECT pg_catalog.current_database() AS datname, h.node AS node_number, h.sent AS sent_total, h.received AS received_total, h.coalesced AS coalesced_total, h.dropped AS dropped_total
     FROM XMLTABLE('/table/row' PASSING pg_catalog.query_to_xml('SELECT * FROM queen_cluster.pg_stat_queen_hints', false, false, '')
       COLUMNS node text, sent bigint, received bigint, coalesced bigint, dropped bigint) h
-    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion NOT IN ('1.1', '1.2') AND srvname = extname)
+    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND srvname = extname)
   metrics:
     - datname: { usage: "LABEL", description: "Database of the proxy" }
     - node_number: { usage: "LABEL", description: "Node" }
@@ -435,7 +430,7 @@ queen_cluster_outbox:
     FROM XMLTABLE('/table/row' PASSING pg_catalog.query_to_xml($$
         SELECT sum(messages) AS messages, sum(failed) AS failed, EXTRACT(epoch FROM clock_timestamp() - min(oldest_at)) AS age FROM queen_cluster.count_outbox()$$, false, false, '')
       COLUMNS messages bigint DEFAULT 0, failed bigint DEFAULT 0, age float8 DEFAULT 0) o
-    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion <> '1.1' AND srvname = extname)
+    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND srvname = extname)
   metrics:
     - datname: { usage: "LABEL", description: "Database of the proxy" }
     - messages: { usage: "GAUGE", description: "Messages and jobs in the outbox of this proxy" }
@@ -449,7 +444,7 @@ queen_cluster:
         SELECT code, count(severity) AS problems FROM unnest('{map_incomplete, move_stuck, queue_differs, handler_differs, no_listener, no_forwarder, listener_refused}'::text[]) code
         LEFT JOIN queen_cluster.list_problems(max_rows => 2147483647) USING (code) GROUP BY code$$, false, false, '')
       COLUMNS code text, problems bigint) p
-    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion <> '1.1' AND srvname = extname)
+    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND srvname = extname)
   metrics:
     - datname: { usage: "LABEL", description: "Database of the proxy" }
     - code: { usage: "LABEL", description: "map_incomplete, move_stuck, queue_differs, handler_differs, no_listener, no_forwarder or listener_refused" }

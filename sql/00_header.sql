@@ -45,4 +45,11 @@ BEGIN
 END
 $$;
 
+-- For the functions that users do not call. Views need no USAGE on it, so only roles with EXECUTE on one of them have that.
+-- Rails' schema.rb creates every schema before the extensions. An empty one is replaced, so that it gets our owner and rights.
+DROP SCHEMA IF EXISTS queen_internal;
+CREATE SCHEMA queen_internal;
+COMMENT ON SCHEMA queen_internal IS
+'Internals of queen: the functions behind its views, triggers and privileges. They may change in any release.';
+
 -- Nothing in this extension is for PUBLIC: rights are given by role, see 85_rights.sql and 90_grants.sql.

@@ -25,12 +25,6 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 25 AS 'MODULE_PATH
 COMMENT ON FUNCTION queen.list_options(text, text, jsonb) IS
 'Returns each option''s value and its "source", the first of these that sets it: "admin" (queen.configure, queen.create_queue), "application" (queen.declare_queue, or a worker''s code), "library" (its retry defaults) and "server". The last three columns show the values of the lower layers. In a log queue, name a consumer group to see its library''s defaults.';
 
-CREATE FUNCTION queen.list_queues(
-	OUT queue text, OUT kind text, OUT partitions bigint, OUT options jsonb, OUT created_at timestamptz)
-RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_list_queues';
-COMMENT ON FUNCTION queen.list_queues() IS
-'Returns the queues of the session''s tenant with their options.';
-
 CREATE FUNCTION queen.describe_queues(queue text DEFAULT NULL,
 	OUT queue text, OUT kind text, OUT paused boolean, OUT options jsonb, OUT declared jsonb, OUT created_at timestamptz,
 	OUT messages bigint, OUT ready bigint, OUT in_flight bigint, OUT scheduled bigint, OUT running bigint, OUT retrying bigint,

@@ -53,13 +53,6 @@ RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'q
 COMMENT ON FUNCTION queen.next_timer(text) IS
 'Returns when the queue''s next timer or cron rule is due, or null.';
 
-CREATE FUNCTION queen.schedule_cron(queue text, timer_key text, cron text, message jsonb, timezone text DEFAULT 'UTC',
-	misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, key text DEFAULT NULL,
-	OUT verdict text, OUT next_at timestamptz)
-RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule_cron';
-COMMENT ON FUNCTION queen.schedule_cron(text, text, text, jsonb, text, text, text, jsonb, text) IS
-'Like queen.declare_cron, without options or bytes. An existing rule keeps its options. "key" requires an existing work queue.';
-
 CREATE FUNCTION queen.declare_cron(queue text, timer_key text, cron text, message jsonb DEFAULT NULL, timezone text DEFAULT 'UTC',
 	misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, key text DEFAULT NULL,
 	options jsonb DEFAULT NULL, payload bytea DEFAULT NULL, OUT verdict text, OUT next_at timestamptz)
@@ -80,14 +73,6 @@ RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_un
 COMMENT ON FUNCTION queen.unschedule_cron(text, text) IS
 'Deletes a cron rule. Returns "cancelled", "absent" if there is no such rule, or too_late if it is firing, in which case try again.';
 
-CREATE FUNCTION queen.list_crons(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
-	OUT timer_key text, OUT cron text, OUT timezone text, OUT misfire text, OUT partition text, OUT next_at timestamptz, OUT last_at timestamptz,
-	OUT message_id uuid, OUT retry_at timestamptz, OUT attempts integer, OUT last_error text, OUT created_at timestamptz, OUT updated_at timestamptz,
-	OUT message jsonb, OUT headers jsonb)
-RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
-COMMENT ON FUNCTION queen.list_crons(text, text, integer) IS
-'Like queen.list_cron_rules, with fewer columns. For a rule with bytes, "message" is null.';
-
 CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
 	OUT timer_key text, OUT cron text, OUT timezone text, OUT misfire text, OUT partition text, OUT next_at timestamptz, OUT last_at timestamptz,
 	OUT message_id uuid, OUT retry_at timestamptz, OUT attempts integer, OUT last_error text, OUT created_at timestamptz, OUT updated_at timestamptz,
@@ -102,10 +87,10 @@ RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_
 COMMENT ON FUNCTION queen.fire_timers(integer) IS
 'Fires up to max_rows due timers of all tenants, and returns their number. Call it regularly if queen''s background workers do not run, as without preloading. Use a transaction of its own: the timers count as firing until it ends, and an earlier push in it raises 25000.';
 
-CREATE FUNCTION queen.stat_timers(OUT tenant uuid, OUT queue text, OUT fired bigint, OUT failed bigint, OUT dead bigint, OUT dropped bigint,
+CREATE FUNCTION queen_internal.stat_timers(OUT tenant uuid, OUT queue text, OUT fired bigint, OUT failed bigint, OUT dead bigint, OUT dropped bigint,
 	OUT late_p50 double precision, OUT late_p99 double precision, OUT late_max double precision, OUT since timestamptz, OUT evicted bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_timers';
-COMMENT ON FUNCTION queen.stat_timers() IS
+COMMENT ON FUNCTION queen_internal.stat_timers() IS
 'Returns the counters of pg_stat_queen_timers.';
 
 CREATE VIEW queen.pg_stat_queen_timers AS
@@ -119,7 +104,7 @@ CREATE VIEW queen.pg_stat_queen_timers AS
 			pg_catalog.min(l.visible_at) AS next_due,
 			pg_catalog.min(l.deliver_at) FILTER (WHERE l.visible_at OPERATOR(pg_catalog.<=) pg_catalog.clock_timestamp()) AS oldest_due
 		FROM queen.log_timers l GROUP BY l.tenant, l.queue) t
-	FULL JOIN queen.stat_timers() s ON s.tenant OPERATOR(pg_catalog.=) t.tenant AND s.queue OPERATOR(pg_catalog.=) t.queue;
+	FULL JOIN queen_internal.stat_timers() s ON s.tenant OPERATOR(pg_catalog.=) t.tenant AND s.queue OPERATOR(pg_catalog.=) t.queue;
 COMMENT ON VIEW queen.pg_stat_queen_timers IS
 'One row for each queue, of all tenants, that has had timers since the server started. The numbers of waiting timers are exact. The other counters need preloading, and are null except for the 2,048 queues (8,192 on a large server) whose timers fired last.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.pending IS 'Timers that wait, those that are due included.';

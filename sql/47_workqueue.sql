@@ -57,25 +57,10 @@ RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MO
 COMMENT ON FUNCTION queen.dequeue(text, integer, interval, interval) IS
 'Takes up to max_messages jobs (1 to 10000) from a work queue, highest priority first, and skips locked ones. "visibility" (1 s to 6 h) overrides the queue''s visibility_timeout. If there is no job, the call sleeps for up to "wait" (at most 1 day), and keeps its snapshot meanwhile. An unknown queue returns no rows, and a log queue raises 42809.';
 
-CREATE FUNCTION queen.acknowledge(message_id uuid, receipt uuid)
-RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_acknowledge';
-COMMENT ON FUNCTION queen.acknowledge(uuid, uuid) IS
-'Like queen.complete without a result.';
-
-CREATE FUNCTION queen.acknowledge_batch(message_ids uuid[], receipts uuid[])
-RETURNS SETOF boolean LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_acknowledge_batch';
-COMMENT ON FUNCTION queen.acknowledge_batch(uuid[], uuid[]) IS
-'Like queen.complete_batch without results.';
-
 CREATE FUNCTION queen.change_visibility(message_id uuid, receipt uuid, visibility interval)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_visibility';
 COMMENT ON FUNCTION queen.change_visibility(uuid, uuid, interval) IS
 'Moves a running job''s deadline to now plus "visibility" (0 to 6 h), and returns it. With 0, the job is given back, but the attempt counts. Returns null if the receipt is invalid or the job was cancelled, which ends it: then stop working.';
-
-CREATE FUNCTION queen.reject(message_id uuid, receipt uuid, error text DEFAULT NULL)
-RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reject';
-COMMENT ON FUNCTION queen.reject(uuid, uuid, text) IS
-'Like queen.retry without a delay.';
 
 CREATE FUNCTION queen.requeue(message_id uuid, receipt uuid)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_requeue';
@@ -86,9 +71,3 @@ CREATE FUNCTION queen.requeue_batch(message_ids uuid[], receipts uuid[])
 RETURNS SETOF boolean LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_requeue_batch';
 COMMENT ON FUNCTION queen.requeue_batch(uuid[], uuid[]) IS
 'Calls queen.requeue for each job, and returns the outcomes in order. The arrays must have the same length (22023).';
-
-CREATE FUNCTION queen.count_messages(queue text, OUT priority text, OUT ready bigint, OUT in_flight bigint, OUT exhausted bigint,
-	OUT expired bigint, OUT oldest_at timestamptz)
-RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 3 AS 'MODULE_PATHNAME', 'queen_count_messages';
-COMMENT ON FUNCTION queen.count_messages(text) IS
-'Counts a work queue''s jobs by reading them all. oldest_at is when the oldest ready job was enqueued. in_flight includes jobs that wait for a retry, and "exhausted" counts those about to become dead letters. An unknown queue raises 42704.';

@@ -39,7 +39,7 @@ COMMENT ON TYPE queen.job IS
 'A job, in one of the states scheduled, ready, running, retrying, waiting, dead, completed, cancelled, expired and replaced. Without keep_finished, the last four are seen only until cleanup, which makes an expired job dead unless on_expiry deletes it. A job whose last attempt timed out or rolled back is dead at once, but becomes a dead letter at the next dequeue, cleanup, queen.retry_dead or queen.delete_dead.
 
 - attempts includes running and rolled-back deliveries.
-- created_at is when the job was first sent, to the millisecond, even after a redrive. enqueued_at is when it was scheduled, entered the queue or last stopped waiting. run_at is when it becomes deliverable.
+- created_at is when the job was first sent, to the millisecond, even after queen.retry_dead. enqueued_at is when it was scheduled, entered the queue or last stopped waiting. run_at is when it becomes deliverable.
 - started_at and "duration" describe the running or last attempt. visible_until ends the lease, and is null until the dequeue commits.
 - last_error is the last one reported. After a timeout it begins with "timed out", until the job is delivered, run again or made a dead letter.
 - "result", attempt_history and an ended attempt''s "duration" need keep_finished. The history is an array of ended attempts, with attempt, outcome (completed, failed, timed_out, rolled_back or cancelled), error, started_at, ended_at, pid, application_name and role_name.

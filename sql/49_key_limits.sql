@@ -15,7 +15,7 @@ CREATE UNIQUE INDEX key_limits_queue_id_key_idx ON queen.key_limits (queue_id, k
 -- keys can be personal data, and queen.erase does not reach pg_statistic
 ALTER TABLE queen.key_limits ALTER key SET STATISTICS 0;
 SELECT pg_catalog.pg_extension_config_dump('queen.key_limits', '');
-CREATE TRIGGER loaded BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen.key_limits FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
+CREATE TRIGGER loaded BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen.key_limits FOR EACH STATEMENT EXECUTE FUNCTION queen_internal.loaded();
 ALTER TABLE queen.key_limits ENABLE ALWAYS TRIGGER loaded;
 
 CREATE FUNCTION queen.configure_key(queue text, key text, options jsonb)

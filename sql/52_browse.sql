@@ -10,7 +10,7 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PAT
 COMMENT ON FUNCTION queen.list_messages(text, integer, text, timestamptz, timestamptz, uuid[], jsonb, jsonb, jsonpath, jsonb, text, text, integer) IS
 'Returns a log''s retained messages that meet all given criteria, including completed and not yet deliverable ones.
 
-"since" (inclusive) and "until" apply to the time of the push. message_ids also selects redriven copies. order_by is "newest", "oldest", or "partition" (one after another, each oldest first), which is fastest for many partitions. Content filters and paging are as in queen.list_jobs, but max_examined also counts partitions, and ordering by time may first scan them all.
+"since" (inclusive) and "until" apply to the time of the push. message_ids also selects the copies of retried events. order_by is "newest", "oldest", or "partition" (one after another, each oldest first), which is fastest for many partitions. Content filters and paging are as in queen.list_jobs, but max_examined also counts partitions, and ordering by time may first scan them all.
 
 Paging can miss concurrent pushes; to see every new message, use queen.follow. A damaged message is skipped with a WARNING (XX001).';
 
@@ -21,7 +21,7 @@ CREATE FUNCTION queen.follow(queue text, partition text DEFAULT NULL,
 	OUT enqueued_at timestamptz, OUT missed boolean, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_follow';
 COMMENT ON FUNCTION queen.follow(text, text, jsonb, jsonb, jsonpath, jsonb, text, integer, integer) IS
-'Returns the messages added since the previous call, each once and in its partition''s order. The first call returns none. It does not wait; in psql, use \watch. The criteria are those of queen.list_messages. If a call stops at max_rows or max_examined, the next one continues.
+'Returns the messages added since the previous call, each once and in its partition''s order. The first call returns none. It does not wait, so repeat it. The criteria are those of queen.list_messages. If a call stops at max_rows or max_examined, the next one continues.
 
 Without "after", the session remembers a position for each set of criteria, even across rollbacks. A program, or any client behind a pooler, passes "now" as "after" in its first call. Each call then ends with a row that has only "missed" and resume_after, which is the next call''s "after", on any connection. The call flushes the WAL, so positions survive a crash. A standby rejects a position that it has not reached (55000).
 

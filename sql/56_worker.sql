@@ -35,15 +35,15 @@ RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_ch
 COMMENT ON FUNCTION queen.check_lease(uuid, uuid, jsonb, jsonb) IS
 'Returns "lease", or an invalid one if the server has lost a step or acknowledgement in "committed". In a log, message_id is null.';
 
-CREATE FUNCTION queen.stat_app_workers(OUT tenant uuid, OUT worker uuid, OUT name text, OUT host text, OUT pid integer,
+CREATE FUNCTION queen_internal.stat_app_workers(OUT tenant uuid, OUT worker uuid, OUT name text, OUT host text, OUT pid integer,
 	OUT library text, OUT version text, OUT role_name text, OUT state text, OUT queues text[], OUT queue_count integer,
 	OUT slots integer, OUT held integer, OUT holds jsonb, OUT held_since timestamptz, OUT pooled boolean,
 	OUT started_at timestamptz, OUT last_call timestamptz, OUT backend_pids integer[])
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 20 AS 'MODULE_PATHNAME', 'queen_stat_app_workers';
-COMMENT ON FUNCTION queen.stat_app_workers() IS
+COMMENT ON FUNCTION queen_internal.stat_app_workers() IS
 'The function behind queen.pg_stat_queen_app_workers.';
 
-CREATE VIEW queen.pg_stat_queen_app_workers AS SELECT * FROM queen.stat_app_workers();
+CREATE VIEW queen.pg_stat_queen_app_workers AS SELECT * FROM queen_internal.stat_app_workers();
 COMMENT ON VIEW queen.pg_stat_queen_app_workers IS
 'One row for each worker process of the libraries and of "queen work". Empty unless queen is preloaded. An admin sees the workers of its own tenant and queues.';
 COMMENT ON COLUMN queen.pg_stat_queen_app_workers.tenant IS 'The tenant that it works for.';

@@ -15,12 +15,12 @@ CREATE TABLE queen.handlers (
 	max_messages    integer     NOT NULL,
 	timeout         bigint      NOT NULL,               -- microseconds; 0: not chosen
 	declared_at     timestamptz NOT NULL,
-	step_options    jsonb,
+	step_options    jsonb,                              -- unused; dumps of 1.4 name it
 	PRIMARY KEY (tenant, queue, consumer_group)
 );
 SELECT pg_catalog.pg_extension_config_dump('queen.handlers', '');
-CREATE TRIGGER loaded BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen.handlers FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
-CREATE TRIGGER loaded_row AFTER INSERT OR UPDATE ON queen.handlers FOR EACH ROW EXECUTE FUNCTION queen.loaded();
+CREATE TRIGGER loaded BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen.handlers FOR EACH STATEMENT EXECUTE FUNCTION queen_internal.loaded();
+CREATE TRIGGER loaded_row AFTER INSERT OR UPDATE ON queen.handlers FOR EACH ROW EXECUTE FUNCTION queen_internal.loaded();
 ALTER TABLE queen.handlers ENABLE ALWAYS TRIGGER loaded, ENABLE ALWAYS TRIGGER loaded_row;
 
 CREATE FUNCTION queen.declare_handler(queue text, handler regprocedure, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
@@ -28,16 +28,12 @@ RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen
 COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
 'Makes the server call a function for a queue''s messages, and returns whether the handler changed. It replaces the previous handler of the queue or group, with all its options, and creates a missing queue or group. Without consumer_group, a new queue is a work queue, and an existing log uses the group "default". An unsuitable function raises 42P13. The options are:
 
-- "defaults": "1.4" chooses the safer defaults of that version for the other options.
-- "retries": "standard" stores the libraries'' retry defaults with the queue or group, which must exist or be created by this call (42704). With "unlimited", a log''s partition waits at a failing message. "queue", the default, changes nothing.
+- "retries": "unlimited", the default for a log, makes a partition wait at a failing message. "standard", which jobs always have, gives up after days. They are stored with the queue or group, whose own options prevail.
 - "workers": the most concurrent calls, by default 1. Partitions stay in order, but jobs may overtake each other.
 - max_messages: the largest array, by default 100 and at most 10,000.
 - "timeout": the time limit of a call, at most queen.max_handler_timeout. It defaults to the queue''s time_limit, then the role''s statement_timeout or transaction_timeout, then 5 minutes.
 - "role": runs as another role, to which you must be able to SET ROLE.
-- "start": where a new group begins, as in queen.subscribe; by default "earliest".
-- write_after_wait: what happens if a function for one job writes after its job has begun to wait: "warn" (the default), "allow", or "refuse", which rolls the call back and makes a dead letter.
-- save_failures: saves a step''s caught error once the function goes on to another step or wait. Later calls of that step raise it again.
-- reset_attempts, wake_on, on_child_failure, "duplicates": the defaults of its calls of queen.save_step, queen.await_step, queen.enqueue_children (on_failure) and queen.enqueue_flow.';
+- "start": where a new group begins, as in queen.subscribe; by default "earliest".';
 
 CREATE FUNCTION queen.drop_handler(queue text, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_drop_handler';
@@ -50,14 +46,14 @@ LANGUAGE C AS 'MODULE_PATHNAME', 'queen_run_handlers';
 COMMENT ON PROCEDURE queen.run_handlers(text, text, jsonb, bigint, bigint) IS
 'Runs the login role''s handlers, or those of one queue or group, in this session, until no message is ready or the option max_time has passed. Returns the numbers of handled messages and failed attempts. It also waits for the handlers'' background processes, unless they need its locks, but does not count their messages. Outside a transaction block, it commits after each call. A queue without a runnable handler raises 42704.';
 
-CREATE FUNCTION queen.stat_handlers(options jsonb DEFAULT NULL, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT handler text,
+CREATE FUNCTION queen_internal.stat_handlers(options jsonb DEFAULT NULL, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT handler text,
 	OUT role_name text, OUT state text, OUT wait_reason text, OUT pids integer[], OUT running_since timestamptz, OUT workers integer,
 	OUT max_messages integer, OUT timeout interval, OUT search_path text, OUT declared_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 20 AS 'MODULE_PATHNAME', 'queen_stat_handlers';
-COMMENT ON FUNCTION queen.stat_handlers(jsonb) IS
+COMMENT ON FUNCTION queen_internal.stat_handlers(jsonb) IS
 'The function behind queen.pg_stat_queen_handlers. With the option skip_locked, it leaves out handlers instead of waiting for a locked table.';
 
-CREATE VIEW queen.pg_stat_queen_handlers AS SELECT * FROM queen.stat_handlers();
+CREATE VIEW queen.pg_stat_queen_handlers AS SELECT * FROM queen_internal.stat_handlers();
 COMMENT ON VIEW queen.pg_stat_queen_handlers IS
 'One row for each handler. Its messages are counted with those of its queue or group. A role sees its own handlers, and those of the queues that queen.pg_stat_queen_queues shows it.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.tenant IS 'The tenant of its queue.';

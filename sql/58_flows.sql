@@ -48,9 +48,9 @@ CREATE TABLE queen.job_news (
 	PRIMARY KEY (due_at, serial)
 ) WITH (vacuum_truncate = off, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000, autovacuum_vacuum_cost_delay = 0);
 
-CREATE TRIGGER loaded BEFORE INSERT ON queen.job_steps FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
-CREATE TRIGGER loaded BEFORE INSERT ON queen.job_links FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
-CREATE TRIGGER loaded BEFORE INSERT ON queen.job_news FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
+CREATE TRIGGER loaded BEFORE INSERT ON queen.job_steps FOR EACH STATEMENT EXECUTE FUNCTION queen_internal.loaded();
+CREATE TRIGGER loaded BEFORE INSERT ON queen.job_links FOR EACH STATEMENT EXECUTE FUNCTION queen_internal.loaded();
+CREATE TRIGGER loaded BEFORE INSERT ON queen.job_news FOR EACH STATEMENT EXECUTE FUNCTION queen_internal.loaded();
 ALTER TABLE queen.job_steps ENABLE ALWAYS TRIGGER loaded;
 ALTER TABLE queen.job_links ENABLE ALWAYS TRIGGER loaded;
 ALTER TABLE queen.job_news ENABLE ALWAYS TRIGGER loaded;
@@ -70,21 +70,21 @@ COMMENT ON FUNCTION queen.enqueue_flow(jsonb, jsonb) IS
 
 A cycle, an unknown or repeated name, or a dedup_key on a needed job raises 22023. The limits are 1,000,000 jobs and 2,000,000 needs (54000).
 
-If a job is dropped as a duplicate, the option "duplicates" decides about the jobs connected to it: "job" (the default) enqueues them, and "flow" drops them, with a null message_id.';
+If a job is dropped as a duplicate, the option "duplicates" decides about the jobs connected to it: "flow" (the default) drops them, with a null message_id, and "job" enqueues them.';
 
 CREATE FUNCTION queen.enqueue_children(message_id uuid, receipt uuid, step text, jobs jsonb, options jsonb DEFAULT NULL,
 	OUT name text, OUT message_id uuid, OUT queue text, OUT duplicate boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_enqueue_children';
 COMMENT ON FUNCTION queen.enqueue_children(uuid, uuid, text, jsonb, jsonb) IS
-'Like queen.enqueue_flow, but adds children to a running job, by default in its queue. "step" is written once they have all ended; wait for it with queen.await_step. The option on_failure defaults to "run". If the step exists, nothing is added, and its children are returned as duplicates. An invalid receipt raises QN001.';
+'Like queen.enqueue_flow, but adds children to a running job, by default in its queue. "step" is written once they have all ended; wait for it with queen.await_step. The option on_failure is "wait" (the default) or "run". If the step exists, nothing is added, and its children are returned as duplicates. An invalid receipt raises QN001.';
 
 CREATE FUNCTION queen.save_step(message_id uuid, receipt uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_save_step';
 COMMENT ON FUNCTION queen.save_step(uuid, uuid, text, jsonb, jsonb) IS
 'Saves a step of a running job in your transaction. Returns false if the step is already saved, the receipt is invalid, or the job was cancelled: skip the step''s work then, or roll it back. The options are:
 
-- reset_attempts: if the step is new, attempts and backoff count anew, with this attempt as the first.
-- "failure": a number from 1. Saves "result" as that failure of the step, which can still be saved itself.
+- reset_attempts: by default, attempts and backoff count anew after a new step, with this attempt as the first. With false, they go on.
+- "failure": a number from 1. Saves "result" as that failure of the step, which can still be saved itself. By default, a failure does not reset the attempts.
 
 A job can have 10,000 steps, each with a result of up to 16 MB (54000). The name "needs", or that of another kind of step, raises 42809.';
 
@@ -100,7 +100,7 @@ COMMENT ON FUNCTION queen.await_step(uuid, uuid, text, interval, jsonb) IS
 - "wait": if false, the job keeps running. An unwritten step is then "pending", and an unknown one "absent".
 - "round": 2 for the second wait for this name, and so on.
 - "also": further waits that begin now, as objects with "step", "timeout", "sleep" and "round". The job runs again when any of them ends, so leave out those that have ended.
-- wake_on: with "any", so does a signal of any other name. The default is "step".
+- wake_on: with "any", the default, so does a signal of any other name. With "step", it does not.
 - "failure": reads that saved failure of the step, with the outcome "failed".
 
 For children and needs, the result has the counts "total", "ended" and "completed", and the array "jobs", with each job''s "name", "queue", message_id, "state" and "result", in enqueue order. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged, dropped or, after a timeout, unfinished. Beyond 10,000 jobs or 16 MB, the result has resume_after; pass that as the option "after".';

@@ -1,34 +1,5 @@
 -- Messages that were given up, and where a message is.
 
-CREATE FUNCTION queen.list_dead(queue text, consumer_group text DEFAULT NULL, after_id bigint DEFAULT NULL,
-	max_rows integer DEFAULT 100,
-	OUT dead_id bigint, OUT partition text, OUT consumer_group text, OUT msg_offset bigint, OUT message_id uuid,
-	OUT message jsonb, OUT payload bytea, OUT headers jsonb, OUT attempts integer, OUT error text,
-	OUT enqueued_at timestamptz, OUT dead_at timestamptz, OUT timer_key text, OUT priority text)
-RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_dead';
-COMMENT ON FUNCTION queen.list_dead(text, text, bigint, integer) IS
-'Returns up to max_rows (1 to 100000) dead letters of a queue or group, in id order after after_id. Columns and errors are as in queen.search_dead. An unknown group causes a NOTICE, as does a result cut off by the default max_rows.';
-
-CREATE FUNCTION queen.purge_dead(queue text, consumer_group text DEFAULT NULL, dead_ids bigint[] DEFAULT NULL,
-	before timestamptz DEFAULT NULL)
-RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_purge_dead';
-COMMENT ON FUNCTION queen.purge_dead(text, text, bigint[], timestamptz) IS
-'Deletes a queue''s dead letters in one transaction, and returns their number: all of them, unless you select a group, ids, or those that died before a time. A filter that a query left null is an error (22004).
-
-Waits for a transaction that changes the same dead letters. An unknown queue raises 42704, unless it has dead letters of timers.';
-
-CREATE FUNCTION queen.redrive(queue text, consumer_group text DEFAULT NULL, dead_ids bigint[] DEFAULT NULL,
-	max_rows integer DEFAULT 1000, to_group_only boolean DEFAULT false)
-RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_redrive';
-COMMENT ON FUNCTION queen.redrive(text, text, bigint[], integer, boolean) IS
-'Pushes dead letters again, deletes them in the same transaction, and returns their number. By default every group gets the messages, even groups that had completed them.
-
-It selects the oldest max_rows (1 to 100000) of those that match consumer_group and dead_ids. With to_group_only, a message goes only to the groups in which it failed, which must still exist (42704). An unknown queue raises 42704, unless timers left dead letters for it and queen.auto_create is on.
-
-The messages are appended in their original order, with new ids and no dedup_key; a job with steps or dependencies keeps both. As with queen.retry_dead, a job that died because one that it needs is gone stays dead, with a WARNING. The header queen_redriven has the dead letter''s message_id, msg_offset and consumer_groups, and first_message_id and new_message_id. A message that failed in several groups is pushed once. One that would exceed the size limit with that header stays a dead letter, with a WARNING. A filter that a query left null is an error (22004).
-
-Jobs keep their priority and live for the queue''s message_ttl. Waits for a transaction that changes the same dead letters.';
-
 CREATE FUNCTION queen.list_dead_causes(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
@@ -42,32 +13,32 @@ COMMENT ON FUNCTION queen.list_dead_causes(text, text, text, text, text, text, j
 CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
-	after text DEFAULT NULL, max_rows integer DEFAULT 100, max_examined integer DEFAULT 2000000,
+	after text DEFAULT NULL, max_rows integer DEFAULT 100, max_examined integer DEFAULT 2000000, dead_ids bigint[] DEFAULT NULL,
 	OUT dead_id bigint, OUT partition text, OUT consumer_group text, OUT msg_offset bigint, OUT message_id uuid,
 	OUT message jsonb, OUT payload bytea, OUT headers jsonb, OUT attempts integer, OUT error text,
 	OUT enqueued_at timestamptz, OUT dead_at timestamptz, OUT timer_key text, OUT priority text, OUT cause text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_search_dead';
-COMMENT ON FUNCTION queen.search_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
+COMMENT ON FUNCTION queen.search_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer, bigint[]) IS
 'Returns the dead letters that match all given filters, oldest first. A consumer sees those of the groups that its grants cover. An unknown queue raises 42704, unless timers have left dead letters for it.
 
-"cause" is exactly as queen.list_dead_causes shows it, and "error" a substring of the last error. "since" (inclusive) and "before" apply to dead_at. consumer_group and "partition" need a log queue, and "key" a work queue (42809). Content filters and paging are as in queen.list_jobs.
+"cause" is exactly as queen.list_dead_causes shows it, and "error" a substring of the last error. "since" (inclusive) and "before" apply to dead_at. dead_ids selects single letters. consumer_group and "partition" need a log queue, and "key" a work queue (42809). Content filters and paging are as in queen.list_jobs.
 
 enqueued_at is when the message was sent. A timer''s dead letter has a timer_key, and no group or offset. A dead_id is assigned before the commit, so a lower one can appear later.';
 
 CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
-	max_rows integer DEFAULT NULL, to_group_only boolean DEFAULT true, delay interval DEFAULT NULL)
+	max_rows integer DEFAULT NULL, to_group_only boolean DEFAULT true, delay interval DEFAULT NULL, dead_ids bigint[] DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_dead';
-COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval) IS
+COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval, bigint[]) IS
 'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job, at once or after "delay" (up to a year). Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed. If that breaks their order, a WARNING names the replay that restores it.';
 
 CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
-	max_rows integer DEFAULT NULL)
+	max_rows integer DEFAULT NULL, dead_ids bigint[] DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_delete_dead';
-COMMENT ON FUNCTION queen.delete_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer) IS
+COMMENT ON FUNCTION queen.delete_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, bigint[]) IS
 'Deletes the dead letters that match the filters of queen.search_dead, and returns their number.';
 
 CREATE FUNCTION queen.idempotency_key(message_id uuid, headers jsonb)

@@ -1,17 +1,17 @@
 -- What a DBA watches. Never payloads.
 
-CREATE FUNCTION queen.stat_blocked(OUT tenant uuid, OUT queue text, OUT partition text, OUT consumer_group text,
+CREATE FUNCTION queen_internal.stat_blocked(OUT tenant uuid, OUT queue text, OUT partition text, OUT consumer_group text,
 	OUT msg_offset bigint, OUT reason text, OUT attempts integer, OUT blocked_until timestamptz, OUT error text,
 	OUT blocking_xid xid)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_stat_blocked';
-COMMENT ON FUNCTION queen.stat_blocked() IS 'Rows of pg_stat_queen_blocked, of all tenants, read from the tables with the latest snapshot.';
+COMMENT ON FUNCTION queen_internal.stat_blocked() IS 'Rows of pg_stat_queen_blocked, of all tenants, read from the tables with the latest snapshot.';
 
-CREATE FUNCTION queen.stat_aborted(OUT places bigint, OUT used bigint, OUT evicted bigint, OUT lost bigint)
+CREATE FUNCTION queen_internal.stat_aborted(OUT places bigint, OUT used bigint, OUT evicted bigint, OUT lost bigint)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_aborted';
-COMMENT ON FUNCTION queen.stat_aborted() IS 'The row of pg_stat_queen_aborted; null when queen is not preloaded.';
+COMMENT ON FUNCTION queen_internal.stat_aborted() IS 'The row of pg_stat_queen_aborted; null when queen is not preloaded.';
 
 CREATE VIEW queen.pg_stat_queen_aborted AS
-	SELECT s.* FROM queen.stat_aborted() s WHERE s.places IS NOT NULL;
+	SELECT s.* FROM queen_internal.stat_aborted() s WHERE s.places IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_aborted IS
 'The memory that tracks rolled-back deliveries, in all databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.places IS 'How many partitions of groups, and messages of work queues, can be counted at a time.';
@@ -21,7 +21,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_aborted.lost IS 'Deliveries that were roll
 
 CREATE VIEW queen.pg_stat_queen_blocked AS
 	SELECT b.*, l.pid AS blocking_pid, p.gid AS blocking_gid, coalesce(a.xact_start, p.prepared) AS blocking_since
-	FROM queen.stat_blocked() b
+	FROM queen_internal.stat_blocked() b
 	LEFT JOIN pg_catalog.pg_locks l ON l.locktype OPERATOR(pg_catalog.=) 'transactionid'
 		AND l.transactionid OPERATOR(pg_catalog.=) b.blocking_xid AND l.granted AND l.mode OPERATOR(pg_catalog.=) 'ExclusiveLock'
 	LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid OPERATOR(pg_catalog.=) l.pid
@@ -36,25 +36,25 @@ COMMENT ON VIEW queen.pg_stat_queen_blocked IS
 
 The last four columns identify the blocking transaction, and when it began or was prepared.';
 
-CREATE FUNCTION queen.stat_limits(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text,
+CREATE FUNCTION queen_internal.stat_limits(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text,
 	OUT in_flight bigint, OUT delivered bigint, OUT waiting_since timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_stat_limits';
-COMMENT ON FUNCTION queen.stat_limits() IS 'Rows of pg_stat_queen_limits, of all tenants.';
+COMMENT ON FUNCTION queen_internal.stat_limits() IS 'Rows of pg_stat_queen_limits, of all tenants.';
 
 CREATE FUNCTION queen.stat_dedup(OUT bytes bigint, OUT bytes_used bigint, OUT partitions bigint, OUT overflowing boolean)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_dedup';
 COMMENT ON FUNCTION queen.stat_dedup() IS
 'Returns the usage of queen.dedup_size by all databases, and whether it overflowed in the last five minutes.';
 
-CREATE FUNCTION queen.stat_limit_overflows()
+CREATE FUNCTION queen_internal.stat_limit_overflows()
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_limit_overflows';
-COMMENT ON FUNCTION queen.stat_limit_overflows() IS 'The number of queues and groups whose keys or limits did not fit into queen.limits_size in the last five minutes.';
+COMMENT ON FUNCTION queen_internal.stat_limit_overflows() IS 'The number of queues and groups whose keys or limits did not fit into queen.limits_size in the last five minutes.';
 
--- The function has the columns of version 1.1. The later ones come from the tables, so that they need no further right.
+-- The last columns come from the tables, so that they need no further right.
 CREATE VIEW queen.pg_stat_queen_limits AS
 SELECT s.*, nullif(l.max_in_flight, -1) AS max_in_flight, nullif(l.rate_limit, -1) AS rate_limit,
 	CASE WHEN l.rate_limit > 0 THEN coalesce(l.rate_interval, 1000000) * interval '1 microsecond' END AS rate_interval, k.key IS NOT NULL AS overridden
-FROM queen.stat_limits() s
+FROM queen_internal.stat_limits() s
 	LEFT JOIN queen.queues q ON q.tenant = s.tenant AND q.name = s.queue
 	LEFT JOIN queen.key_limits k ON k.queue_id = q.queue_id AND k.key = s.key,
 	LATERAL (SELECT CASE WHEN s.key IS NULL THEN '' ELSE '_per_key' END) o (suffix),

@@ -5,25 +5,25 @@ RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_
 COMMENT ON FUNCTION queen.rollup_rebuild(text) IS
 'Recounts the messages of a work queue, or of all, without blocking its users. Returns how many counts were wrong, and corrects them at commit. Waits up to queen.flush_timeout for a concurrent rebuild (QN002). Errors: 42704 for an unknown queue, 42809 for a log queue.';
 
-CREATE FUNCTION queen.rollup_drift(OUT log_id bigint, OUT priority smallint, OUT shard smallint, OUT ready bigint, OUT in_flight bigint)
+CREATE FUNCTION queen_internal.rollup_drift(OUT log_id bigint, OUT priority smallint, OUT shard smallint, OUT ready bigint, OUT in_flight bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_rollup_drift';
-COMMENT ON FUNCTION queen.rollup_drift() IS
+COMMENT ON FUNCTION queen_internal.rollup_drift() IS
 'Tells queen.verify() which counts of work queues are too low (positive values) or too high (negative values). Reads all messages with a new snapshot, whatever the isolation level.';
 
-CREATE FUNCTION queen.rollup_mend(log_id bigint)
+CREATE FUNCTION queen_internal.rollup_mend(log_id bigint)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_rollup_mend';
-COMMENT ON FUNCTION queen.rollup_mend(bigint) IS 'Part of queen.verify(): one repair.';
+COMMENT ON FUNCTION queen_internal.rollup_mend(bigint) IS 'Part of queen.verify(): one repair.';
 
-CREATE FUNCTION queen.rollup_mend_row(log_id bigint, priority bigint, shard bigint)
+CREATE FUNCTION queen_internal.rollup_mend_row(log_id bigint, priority bigint, shard bigint)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_rollup_mend_row';
-COMMENT ON FUNCTION queen.rollup_mend_row(bigint, bigint, bigint) IS 'Part of queen.verify(): one repair.';
+COMMENT ON FUNCTION queen_internal.rollup_mend_row(bigint, bigint, bigint) IS 'Part of queen.verify(): one repair.';
 
-CREATE FUNCTION queen.stat_rollup(OUT failures bigint, OUT rebuilds bigint, OUT mended bigint, OUT last_failure timestamptz, OUT last_rebuild timestamptz)
+CREATE FUNCTION queen_internal.stat_rollup(OUT failures bigint, OUT rebuilds bigint, OUT mended bigint, OUT last_failure timestamptz, OUT last_rebuild timestamptz)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_rollup';
-COMMENT ON FUNCTION queen.stat_rollup() IS 'The row of pg_stat_queen_rollup; null when queen is not preloaded.';
+COMMENT ON FUNCTION queen_internal.stat_rollup() IS 'The row of pg_stat_queen_rollup; null when queen is not preloaded.';
 
 CREATE VIEW queen.pg_stat_queen_rollup AS
-	SELECT s.* FROM queen.stat_rollup() s WHERE s.failures IS NOT NULL;
+	SELECT s.* FROM queen_internal.stat_rollup() s WHERE s.failures IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_rollup IS
 'How often message counts were wrong since the server started, in all databases. All zero unless somebody changes queen''s tables or disables their triggers.';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.failures IS 'Transactions that failed because a count would have fallen below zero (QN003).';
@@ -35,28 +35,14 @@ RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'q
 COMMENT ON FUNCTION queen.collect() IS
 'Collects the state of this database''s queues now, and returns the time. Without preloading, only this session sees the result. Errors: 25001 if the transaction has modified data, QN004 if message counts are wrong.';
 
-CREATE FUNCTION queen.stat_queues(OUT tenant uuid, OUT queue text, OUT queue_id bigint, OUT kind text, OUT paused boolean, OUT priority text, OUT ready bigint,
-	OUT in_flight bigint, OUT blocked bigint, OUT exhausted bigint, OUT expired bigint, OUT oldest_ready_age double precision,
-	OUT oldest_in_flight_age double precision, OUT messages bigint, OUT dead bigint, OUT timers bigint, OUT bytes bigint, OUT collected_at timestamptz,
-	OUT added bigint, OUT added_bytes bigint, OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint,
-	OUT dead_lettered bigint, OUT expirations bigint, OUT stats_reset timestamptz, OUT lapsed bigint)
-RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_queues';
-COMMENT ON FUNCTION queen.stat_queues() IS 'Like queen.stat_queue_states(), with the columns of version 1.1.';
-
-CREATE FUNCTION queen.stat_queue_states(OUT tenant uuid, OUT queue text, OUT queue_id bigint, OUT kind text, OUT paused boolean, OUT priority text, OUT ready bigint,
+CREATE FUNCTION queen_internal.stat_queue_states(OUT tenant uuid, OUT queue text, OUT queue_id bigint, OUT kind text, OUT paused boolean, OUT priority text, OUT ready bigint,
 	OUT in_flight bigint, OUT blocked bigint, OUT exhausted bigint, OUT expired bigint, OUT oldest_ready_age double precision,
 	OUT oldest_in_flight_age double precision, OUT messages bigint, OUT dead bigint, OUT timers bigint, OUT bytes bigint, OUT collected_at timestamptz,
 	OUT added bigint, OUT added_bytes bigint, OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint,
 	OUT dead_lettered bigint, OUT expirations bigint, OUT stats_reset timestamptz, OUT lapsed bigint, OUT scheduled bigint, OUT running bigint,
 	OUT retrying bigint, OUT cancelled bigint, OUT cancelled_early bigint, OUT replaced bigint, OUT discarded bigint, OUT consumers bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_queues';
-COMMENT ON FUNCTION queen.stat_queue_states() IS 'The rows of pg_stat_queen_queues, read from shared memory. It needs the right to call queen.stat_queues().';
-
-CREATE FUNCTION queen.stat_groups(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT queue_id bigint, OUT group_id bigint, OUT paused boolean, OUT ready bigint,
-	OUT in_flight bigint, OUT blocked bigint, OUT oldest_ready_age double precision, OUT oldest_in_flight_age double precision, OUT collected_at timestamptz,
-	OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint, OUT dead_lettered bigint, OUT stats_reset timestamptz, OUT unused boolean)
-RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_groups';
-COMMENT ON FUNCTION queen.stat_groups() IS 'Like queen.stat_group_states(), with the columns of version 1.1.';
+COMMENT ON FUNCTION queen_internal.stat_queue_states() IS 'The rows of pg_stat_queen_queues, read from shared memory.';
 
 CREATE FUNCTION queen.stat_group_states(queue text DEFAULT NULL,
 	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT queue_id bigint, OUT group_id bigint, OUT paused boolean, OUT ready bigint,
@@ -64,14 +50,14 @@ CREATE FUNCTION queen.stat_group_states(queue text DEFAULT NULL,
 	OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint, OUT dead_lettered bigint, OUT stats_reset timestamptz, OUT unused boolean,
 	OUT consumers bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_groups';
-COMMENT ON FUNCTION queen.stat_group_states(text) IS 'Returns pg_stat_queen_groups. With a queue, "paused" is current. The caller must be allowed to call queen.stat_groups().';
+COMMENT ON FUNCTION queen.stat_group_states(text) IS 'Returns pg_stat_queen_groups. With a queue, "paused" is current.';
 
-CREATE FUNCTION queen.stat_collector(OUT attempts bigint, OUT failures bigint, OUT last_attempt timestamptz, OUT collected_at timestamptz,
+CREATE FUNCTION queen_internal.stat_collector(OUT attempts bigint, OUT failures bigint, OUT last_attempt timestamptz, OUT collected_at timestamptz,
 	OUT snapshot_age double precision, OUT last_time double precision, OUT longest_time double precision, OUT total_time double precision,
 	OUT queues bigint, OUT left_out_queues bigint, OUT left_out_groups bigint, OUT last_failure timestamptz, OUT last_sqlstate text, OUT last_error text,
 	OUT stats_reset timestamptz)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_collector';
-COMMENT ON FUNCTION queen.stat_collector() IS 'The row of pg_stat_queen_collector.';
+COMMENT ON FUNCTION queen_internal.stat_collector() IS 'The row of pg_stat_queen_collector.';
 
 CREATE FUNCTION queen.reset_collector_stats()
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_collector';
@@ -79,7 +65,7 @@ COMMENT ON FUNCTION queen.reset_collector_stats() IS
 'Resets the counters of pg_stat_queen_collector.';
 
 CREATE VIEW queen.pg_stat_queen_queues AS
-SELECT s.*, CASE WHEN s.priority IS NOT NULL THEN s.messages - s.ready - s.in_flight - s.exhausted - s.expired END AS waiting FROM queen.stat_queue_states() s;
+SELECT s.*, CASE WHEN s.priority IS NOT NULL THEN s.messages - s.ready - s.in_flight - s.exhausted - s.expired END AS waiting FROM queen_internal.stat_queue_states() s;
 COMMENT ON VIEW queen.pg_stat_queen_queues IS
 'One row for each log queue, and for each priority of a work queue, as of the last collection (queen.collect_interval). It is read from shared memory.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.paused IS 'Whether deliveries are stopped (queen.pause).';
@@ -101,7 +87,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.added_bytes IS 'The size of these m
 COMMENT ON COLUMN queen.pg_stat_queen_queues.delivered IS 'Messages that were taken, by all consumer groups.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.redelivered IS 'Those of them that had been delivered before.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.completed IS 'Messages that were acknowledged; those of a log queue count for each group.';
-COMMENT ON COLUMN queen.pg_stat_queen_queues.rejected IS 'Failures that were reported by queen.nack or queen.reject.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.rejected IS 'Failures that were reported by queen.nack or queen.retry.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.dead_lettered IS 'Messages that became dead letters; those of a log queue count for each group.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.expirations IS 'Messages of a work queue whose time to live ended. They were deleted, or became dead letters.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.stats_reset IS 'When these counters began: with the first event, or queen.reset_state_stats().';
@@ -135,7 +121,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_groups.stats_reset IS 'When these counters
 COMMENT ON COLUMN queen.pg_stat_queen_groups.unused IS 'Whether the group has never completed a message of the partitions that exist. If it has ready messages for long, its name is a typing error or nobody needs it. It keeps messages from being deleted until queen.unsubscribe().';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.consumers IS 'Sessions that consume as this group, as in pg_stat_queen_queues.';
 
-CREATE VIEW queen.pg_stat_queen_collector AS SELECT s.* FROM queen.stat_collector() s;
+CREATE VIEW queen.pg_stat_queen_collector AS SELECT s.* FROM queen_internal.stat_collector() s;
 COMMENT ON VIEW queen.pg_stat_queen_collector IS
 'The status of this database''s statistics collector.';
 COMMENT ON COLUMN queen.pg_stat_queen_collector.attempts IS 'Collections since the server started, failed ones included.';

@@ -1,8 +1,8 @@
 -- What the tables take up, and who keeps dead rows from being removed.
 
-CREATE FUNCTION queen.stat_storage(relation oid, OUT heap_bytes bigint, OUT toast_bytes bigint, OUT index_bytes bigint, OUT row_bytes bigint)
+CREATE FUNCTION queen_internal.stat_storage(relation oid, OUT heap_bytes bigint, OUT toast_bytes bigint, OUT index_bytes bigint, OUT row_bytes bigint)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_storage';
-COMMENT ON FUNCTION queen.stat_storage(oid) IS
+COMMENT ON FUNCTION queen_internal.stat_storage(oid) IS
 'Returns the sizes of a table and its average row, for pg_stat_queen_storage. Never waits: a size is null if another session holds or awaits an ACCESS EXCLUSIVE lock.';
 
 CREATE VIEW queen.pg_stat_queen_storage AS
@@ -36,7 +36,7 @@ CREATE VIEW queen.pg_stat_queen_storage AS
 		s.toast_bytes, s.index_bytes, s.heap_bytes OPERATOR(pg_catalog.+) s.toast_bytes OPERATOR(pg_catalog.+) s.index_bytes AS total_bytes,
 		greatest(pg_catalog.pg_stat_get_last_vacuum_time(m.oid), pg_catalog.pg_stat_get_last_autovacuum_time(m.oid)) AS last_vacuum,
 		h.kind AS horizon_kind, h.pid AS horizon_pid, h.name AS horizon_name, h.since AS horizon_since, h.age::pg_catalog.int8 AS horizon_age
-	FROM member m CROSS JOIN LATERAL queen.stat_storage(m.oid) s LEFT JOIN horizon h ON true;
+	FROM member m CROSS JOIN LATERAL queen_internal.stat_storage(m.oid) s LEFT JOIN horizon h ON true;
 COMMENT ON VIEW queen.pg_stat_queen_storage IS
 'The size of each of queen''s tables. The horizon columns identify what keeps vacuum from removing dead rows. It reads at most 32 pages of each table, and never waits: sizes are null while a table is locked.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.live_rows IS 'Estimate of PostgreSQL''s statistics.';

@@ -1,6 +1,6 @@
 -- The hot-list: what it holds, and what it has done.
 
-CREATE FUNCTION queen.stat_hotlist(OUT database oid, OUT queue_id bigint, OUT group_id bigint, OUT is_ours boolean,
+CREATE FUNCTION queen_internal.stat_hotlist(OUT database oid, OUT queue_id bigint, OUT group_id bigint, OUT is_ours boolean,
 	OUT ready bigint, OUT parked bigint, OUT checked_out bigint, OUT oldest_ready_age double precision, OUT owes text,
 	OUT marks bigint, OUT takes bigint, OUT took bigint, OUT empty bigint, OUT leased bigint, OUT deferred bigint,
 	OUT locked bigint, OUT behind_push bigint, OUT unreached bigint, OUT clears bigint, OUT requeues bigint,
@@ -8,13 +8,13 @@ CREATE FUNCTION queen.stat_hotlist(OUT database oid, OUT queue_id bigint, OUT gr
 	OUT last_reseed timestamptz, OUT last_reseed_time double precision, OUT last_served timestamptz,
 	OUT waiting integer, OUT wakes bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_hotlist';
-COMMENT ON FUNCTION queen.stat_hotlist() IS 'Rows of pg_stat_queen_hotlist without names, of all databases, read from shared memory.';
+COMMENT ON FUNCTION queen_internal.stat_hotlist() IS 'Rows of pg_stat_queen_hotlist without names, of all databases, read from shared memory.';
 
-CREATE FUNCTION queen.stat_hotlist_pool(OUT bytes bigint, OUT candidates bigint, OUT candidates_used bigint, OUT rings bigint,
+CREATE FUNCTION queen_internal.stat_hotlist_pool(OUT bytes bigint, OUT candidates bigint, OUT candidates_used bigint, OUT rings bigint,
 	OUT rings_used bigint, OUT evicted_rings bigint, OUT refused_rings bigint, OUT refused_candidates bigint,
 	OUT by_tables_off bigint, OUT by_tables_uncommitted bigint, OUT by_tables_full bigint, OUT by_tables_cold bigint)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_hotlist_pool';
-COMMENT ON FUNCTION queen.stat_hotlist_pool() IS 'The row of pg_stat_queen_hotlist_pool; null when there is no hot-list.';
+COMMENT ON FUNCTION queen_internal.stat_hotlist_pool() IS 'The row of pg_stat_queen_hotlist_pool; null when there is no hot-list.';
 
 CREATE FUNCTION queen.reset_hotlist_stats()
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_hotlist';
@@ -38,7 +38,7 @@ CREATE VIEW queen.pg_stat_queen_hotlist AS
 		s.empty, s.leased, s.deferred, s.locked, s.behind_push, s.unreached, s.clears, s.requeues, s.epoch_conflicts,
 		s.dropped, s.reseeds, s.reseed_rows, s.reseed_repairs, s.last_reseed, s.last_reseed_time, s.last_served,
 		s.waiting, s.wakes
-	FROM queen.stat_hotlist() s
+	FROM queen_internal.stat_hotlist() s
 	LEFT JOIN pg_catalog.pg_database d ON d.oid OPERATOR(pg_catalog.=) s.database
 	LEFT JOIN queen.queues q ON s.is_ours AND q.queue_id OPERATOR(pg_catalog.=) s.queue_id
 	LEFT JOIN queen.log_groups g ON s.is_ours AND g.group_id OPERATOR(pg_catalog.=) s.group_id;
@@ -71,7 +71,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_hotlist.waiting IS 'Consumers that are wai
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.wakes IS 'How often one of them was woken since the server started. May include the count of an earlier group that used the same slot in memory.';
 
 CREATE VIEW queen.pg_stat_queen_hotlist_pool AS
-	SELECT s.* FROM queen.stat_hotlist_pool() s WHERE s.bytes IS NOT NULL;
+	SELECT s.* FROM queen_internal.stat_hotlist_pool() s WHERE s.bytes IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_hotlist_pool IS
 'The memory of the hot-list, in all databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist_pool.candidates IS 'How many partitions with work fit, each counted once for a group.';
@@ -90,8 +90,8 @@ CREATE VIEW queen.pg_stat_queen_tenants AS
 		coalesce(h.hotlist_partitions, 0) AS hotlist_partitions, coalesce(h.waiting, 0) AS waiting
 	FROM (SELECT s.tenant, pg_catalog.count(DISTINCT s.queue_id) AS queues, pg_catalog.sum(s.ready)::bigint AS ready, pg_catalog.sum(s.in_flight)::bigint AS in_flight,
 			pg_catalog.sum(s.dead)::bigint AS dead, pg_catalog.sum(s.timers)::bigint AS timers, pg_catalog.sum(s.bytes)::bigint AS bytes
-		FROM queen.stat_queues() s GROUP BY s.tenant) q
-	LEFT JOIN (SELECT s.tenant, pg_catalog.count(*) AS consumer_groups FROM queen.stat_groups() s GROUP BY s.tenant) g USING (tenant)
+		FROM queen_internal.stat_queue_states() s GROUP BY s.tenant) q
+	LEFT JOIN (SELECT s.tenant, pg_catalog.count(*) AS consumer_groups FROM queen.stat_group_states() s GROUP BY s.tenant) g USING (tenant)
 	FULL JOIN (SELECT s.tenant, pg_catalog.sum(s.ready + s.parked + s.checked_out)::bigint AS hotlist_partitions, pg_catalog.sum(s.waiting)::bigint AS waiting
 		FROM queen.pg_stat_queen_hotlist s WHERE s.tenant IS NOT NULL GROUP BY s.tenant) h USING (tenant);
 COMMENT ON VIEW queen.pg_stat_queen_tenants IS

@@ -1,18 +1,18 @@
 -- The background workers: which there are, and what they have done.
 
-CREATE FUNCTION queen.stat_workers(OUT database oid, OUT worker text, OUT pid integer, OUT state text, OUT state_since timestamptz,
+CREATE FUNCTION queen_internal.stat_workers(OUT database oid, OUT worker text, OUT pid integer, OUT state text, OUT state_since timestamptz,
 	OUT failures bigint, OUT next_start timestamptz, OUT task text, OUT runs bigint, OUT errors bigint, OUT last_run timestamptz,
 	OUT last_time double precision, OUT longest_time double precision, OUT total_time double precision, OUT next_run timestamptz,
 	OUT last_error_at timestamptz, OUT last_sqlstate text, OUT last_error text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_stat_workers';
-COMMENT ON FUNCTION queen.stat_workers() IS
+COMMENT ON FUNCTION queen_internal.stat_workers() IS
 'Rows of pg_stat_queen_workers without names of databases, read from shared memory; none when queen is not preloaded.';
 
 CREATE VIEW queen.pg_stat_queen_workers AS
 	SELECT d.datname AS database, s.database AS database_id, s.worker, s.pid, s.state, s.state_since, s.failures, s.next_start,
 		s.task, s.runs, s.errors, s.last_run, s.last_time, s.longest_time, s.total_time, s.next_run, s.last_error_at,
 		s.last_sqlstate, s.last_error
-	FROM queen.stat_workers() s LEFT JOIN pg_catalog.pg_database d ON d.oid OPERATOR(pg_catalog.=) s.database;
+	FROM queen_internal.stat_workers() s LEFT JOIN pg_catalog.pg_database d ON d.oid OPERATOR(pg_catalog.=) s.database;
 COMMENT ON VIEW queen.pg_stat_queen_workers IS
 'One row for each task of each background worker, in all databases, excluding handlers. A worker without a process has one row without a task. Counters start with the process.';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.database IS 'Null for the launcher, which serves all databases.';

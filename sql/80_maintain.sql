@@ -21,9 +21,9 @@ LANGUAGE C AS 'MODULE_PATHNAME', 'queen_erase';
 COMMENT ON PROCEDURE queen.erase(text, uuid[], text, text, jsonb, jsonb, jsonpath, jsonb, bigint) IS
 'Erases the messages that meet all given criteria from a queue and from its timers, cron rules, dead letters and finished jobs, with their results and the errors of their attempts. Returns their number, counting each copy. Other messages keep their order and offsets. At least one criterion is required (22023).
 
-message_ids also selects redriven copies. "partition" is for a log queue, "key" for a work queue, and the content filters are as in queen.list_jobs. Omit "erased", or in PL/pgSQL pass a variable. An unknown queue raises 42704, unless timers, dead letters or dropped messages have its name.
+message_ids also selects the copies of retried events. "partition" is for a log queue, "key" for a work queue, and the content filters are as in queen.list_jobs. Omit "erased", or in PL/pgSQL pass a variable. An unknown queue raises 42704, unless timers, dead letters or dropped messages have its name.
 
-It also makes dead letters of jobs that have no attempt left. It commits in short steps while the queue stays in use, so call it again if it is interrupted. Waits for open transactions that hold a selected message, have consumed from its partition, or have created a dead letter in the queue; queen.redrive waits for it. It fails in a transaction block (2D000).';
+It also makes dead letters of jobs that have no attempt left. It commits in short steps while the queue stays in use, so call it again if it is interrupted. Waits for open transactions that hold a selected message, have consumed from its partition, or have created a dead letter in the queue; queen.retry_dead waits for it. It fails in a transaction block (2D000).';
 
 CREATE PROCEDURE queen.maintain()
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_maintain';

@@ -2,17 +2,17 @@
 -- It reads the tables independently of the index lookups that the C++ code uses.
 -- (jit: off, since compiling the statement takes longer than a hundred thousand partitions do.)
 
-CREATE FUNCTION queen.verify_segments(repair boolean, OUT partition_id bigint, OUT base_offset bigint, OUT problem text)
+CREATE FUNCTION queen_internal.verify_segments(repair boolean, OUT partition_id bigint, OUT base_offset bigint, OUT problem text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_segments';
-COMMENT ON FUNCTION queen.verify_segments(boolean) IS 'Part of queen.verify(): segments that do not decode, and messages that cannot be printed.';
+COMMENT ON FUNCTION queen_internal.verify_segments(boolean) IS 'Part of queen.verify(): segments that do not decode, and messages that cannot be printed.';
 
-CREATE FUNCTION queen.verify_mend(text, bigint, bigint)
+CREATE FUNCTION queen_internal.verify_mend(text, bigint, bigint)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_mend';
-COMMENT ON FUNCTION queen.verify_mend(text, bigint, bigint) IS 'Part of queen.verify(): one repair.';
+COMMENT ON FUNCTION queen_internal.verify_mend(text, bigint, bigint) IS 'Part of queen.verify(): one repair.';
 
-CREATE FUNCTION queen.verify_mend_rule(tenant uuid, queue text, timer_key text)
+CREATE FUNCTION queen_internal.verify_mend_rule(tenant uuid, queue text, timer_key text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_mend_rule';
-COMMENT ON FUNCTION queen.verify_mend_rule(uuid, text, text) IS 'Part of queen.verify(): one repair of a rule of a recurring timer.';
+COMMENT ON FUNCTION queen_internal.verify_mend_rule(uuid, text, text) IS 'Part of queen.verify(): one repair of a rule of a recurring timer.';
 
 CREATE FUNCTION queen.verify_pages(options jsonb DEFAULT NULL, OUT table_name text, OUT relation text, OUT block bigint, OUT error text, OUT repair text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_pages';
@@ -47,7 +47,7 @@ explained AS (
 	UNION
 	SELECT -log_id FROM queen.log_dropped WHERE log_id IS NOT NULL),
 unreadable AS (
-	SELECT * FROM queen.verify_segments(verify.repair)),
+	SELECT * FROM queen_internal.verify_segments(verify.repair)),
 spans AS (
 	SELECT partition_id, base_offset, end_offset, created_at,
 		lag(end_offset) OVER w AS end_before, lag(created_at) OVER w AS created_before
@@ -297,28 +297,20 @@ halves (item, object, problem, tenant, queue, timer_key) AS (
 	FROM pending t
 	WHERE t.is_occurrence AND NOT EXISTS (SELECT FROM queen.log_timer_rules r WHERE r.tenant = t.tenant AND r.queue = t.queue AND r.timer_key = t.shown_key))
 SELECT p.item, p.object, p.problem,
-	CASE WHEN verify.repair AND p.mend IS NOT NULL THEN queen.verify_mend(p.mend, p.first_id, p.second_id) ELSE false END
+	CASE WHEN verify.repair AND p.mend IS NOT NULL THEN queen_internal.verify_mend(p.mend, p.first_id, p.second_id) ELSE false END
 FROM problems p
 UNION ALL
 SELECT 'table', format('column %s.%s', c.relname, a.attname), 'is not the extension''s: a dump with it is not restored', false
-FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dropped', 7), ('log_segments', 5), ('log_txns', 4), ('log_groups', 9),
-		('log_retired_groups', 4), ('log_consumers', 3), ('log_cursors', 15), ('dead_letters', 19), ('log_timers', 17), ('log_timer_rules', 14),
-		('messages', 17), ('job_keys', 4), ('recent_deliveries', 7), ('finished_jobs', 16), ('job_attempts', 11), ('key_limits', 7), ('handlers', 14),
+FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dropped', 7), ('log_segments', 6), ('log_txns', 5), ('log_groups', 10),
+		('log_retired_groups', 4), ('log_consumers', 3), ('log_cursors', 20), ('dead_letters', 21), ('log_timers', 19), ('log_timer_rules', 20),
+		('messages', 24), ('job_keys', 4), ('recent_deliveries', 7), ('finished_jobs', 16), ('job_attempts', 11), ('key_limits', 7), ('handlers', 15),
 		('job_steps', 13), ('job_links', 9), ('job_news', 8), ('results', 13), ('cron_runs', 12), ('history', 20), ('dismissals', 6),
 		('queue_priority_shards', 4), ('queue_priority_state_shard', 7)) k (name, columns)
 	JOIN pg_class c ON c.relname = k.name AND c.relnamespace = 'queen'::regnamespace
 	JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > k.columns AND NOT a.attisdropped
-		-- the update adds these after those of users
-		AND NOT (k.name = 'messages' AND a.attname IN ('ttl_chosen', 'expires_by_id', 'message_text', 'delivery_tag'))
-		AND (k.name, a.attname) NOT IN (('log_cursors', 'delivery_tag'), ('log_cursors', 'completions'), ('log_groups', 'library_defaults'))
-		AND NOT (k.name = 'log_cursors' AND a.attname IN ('replay_from', 'replay_to', 'replay_letter'))
-		AND (k.name, a.attname) NOT IN (('log_txns', 'blob'), ('log_segments', 'pushed_at'), ('log_timers', 'message_text'))
-		AND NOT (k.name IN ('messages', 'log_timers', 'dead_letters') AND a.attname = 'dedup_hash')
-		AND (k.name, a.attname) NOT IN (('messages', 'flow'), ('messages', 'awaited_step'), ('dead_letters', 'flow'), ('handlers', 'step_options'))
-		AND NOT (k.name = 'log_timer_rules' AND a.attname IN ('payload', 'options', 'last_message_id', 'ahead', 'skipped', 'last_skipped_at'))
 UNION ALL
 SELECT h.item, h.object, h.problem,
-	CASE WHEN verify.repair THEN queen.verify_mend_rule(h.tenant, h.queue, h.timer_key) ELSE false END
+	CASE WHEN verify.repair THEN queen_internal.verify_mend_rule(h.tenant, h.queue, h.timer_key) ELSE false END
 FROM halves h
 UNION ALL
 -- rows of counts, whole before they are compared with messages
@@ -349,7 +341,7 @@ SELECT 'counts', format('log %s, priority %s, shard %s', log_id, priority, shard
 		WHEN s.in_flight_count < 0 THEN format('are %s in flight', s.in_flight_count)
 		ELSE 'are of no shard, or there twice'
 	END,
-	CASE WHEN verify.repair AND (s.era IS NULL OR i.created_at IS NULL) THEN queen.rollup_mend_row(log_id, priority, shard) ELSE false END
+	CASE WHEN verify.repair AND (s.era IS NULL OR i.created_at IS NULL) THEN queen_internal.rollup_mend_row(log_id, priority, shard) ELSE false END
 FROM queen.queue_priority_shards i
 	FULL JOIN (SELECT *, count(*) OVER (PARTITION BY log_id, priority, shard) AS n FROM queen.queue_priority_state_shard) s USING (log_id, priority, shard)
 WHERE s.era IS NULL OR i.created_at IS NULL OR s.era <> s.changes / 16 OR s.in_flight_count < 0 OR s.n > 1
@@ -357,8 +349,8 @@ WHERE s.era IS NULL OR i.created_at IS NULL OR s.era <> s.changes / 16 OR s.in_f
 UNION ALL
 SELECT 'counts', format('log %s, priority %s, shard %s', d.log_id, d.priority, d.shard),
 	format('are off by %s ready and %s in flight', -d.ready, -d.in_flight),
-	CASE WHEN verify.repair THEN queen.rollup_mend(d.log_id) ELSE false END
-FROM queen.rollup_drift() d
+	CASE WHEN verify.repair THEN queen_internal.rollup_mend(d.log_id) ELSE false END
+FROM queen_internal.rollup_drift() d
 WHERE NOT EXISTS (SELECT FROM queen.log_dropped f WHERE f.log_id = d.log_id)
 UNION ALL
 -- other tools than pg_dump may copy rows and leave the sequences where they were

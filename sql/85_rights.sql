@@ -37,7 +37,6 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('cancel', 'producer'),
 		('cancel_prefix', 'producer'),
 		('cancel_job', 'producer'),
-		('schedule_cron', 'producer'),
 		('declare_cron', 'producer'),
 		('unschedule_cron', 'producer'),
 		('pause_cron', 'producer'),
@@ -64,15 +63,12 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('dequeue', 'consumer'),
 		('dequeue_any', 'consumer'),
 		('dequeue_many', 'consumer'),
-		('acknowledge', 'consumer'),
-		('acknowledge_batch', 'consumer'),
 		('change_visibility', 'consumer'),
 		('enqueue_children', 'consumer'),
 		('save_step', 'consumer'),
 		('await_step', 'consumer'),
 		('load_steps', 'consumer'),
 		('step_key', 'consumer'),
-		('reject', 'consumer'),
 		('requeue', 'consumer'),
 		('requeue_batch', 'consumer'),
 		('complete', 'consumer'),
@@ -80,7 +76,6 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('retry', 'consumer'),
 		('postpone', 'consumer'),
 		('fail', 'consumer'),
-		('count_messages', 'consumer'),
 		('list_jobs', 'consumer'),
 		('count_jobs', 'consumer'),
 		('list_job_causes', 'consumer'),
@@ -94,13 +89,10 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('unsubscribe', 'consumer'),
 		('lag', 'consumer'),
 		('list_groups', 'consumer'),
-		('list_dead', 'consumer'),
 		('list_dead_causes', 'consumer'),
 		('search_dead', 'consumer'),
 		('hotlist_candidates', 'consumer'),
-		('purge_dead', 'admin'),
 		('erase', 'admin'),
-		('redrive', 'admin'),
 		('retry_dead', 'admin'),
 		('retry_blocked', 'admin'),
 		('delete_dead', 'admin'),
@@ -123,7 +115,6 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('seek_to_time', 'admin'),
 		('seek_to_end', 'admin'),
 		('deleted_until', 'admin'),
-		('list_queues', 'admin'),
 		('list_rights', 'admin'),
 		('status', 'admin'),
 		('maintain', 'admin'),
@@ -131,7 +122,6 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('list_timers', 'admin'),
 		('count_timers', 'admin'),
 		('next_timer', 'admin'),
-		('list_crons', 'admin'),
 		('dismiss_problem', 'admin'),
 		('hotlist_reseed', 'admin'),
 		('declare_handler', 'handlers'),
@@ -168,8 +158,6 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('stat_events_memory', 'owner'),
 		('reset_state_stats', 'owner'),
 		('collect', 'owner'),
-		('stat_queues', 'owner'),
-		('stat_groups', 'owner'),
 		('stat_queue_states', 'owner'),
 		('stat_group_states', 'owner'),
 		('stat_consumers', 'owner'),
@@ -228,13 +216,13 @@ COMMENT ON FUNCTION queen.has_right(text, text, jsonb) IS
 -- limited role has a function of its own here, whose body lists its grants and whose ACL alone says whose they are. The role holds it WITH
 -- GRANT OPTION, which sets it apart from what PUBLIC, default privileges and GRANT ON ALL FUNCTIONS give; without USAGE on the schema it
 -- cannot pass it on. These functions are no members of the extension, or pg_dump would leave them out.
--- Rails' schema.rb creates every schema before the extensions. An empty one is replaced, so that it gets our owner and rights.
+-- An empty schema is replaced, like queen_internal.
 DROP SCHEMA IF EXISTS queen_roles;
 CREATE SCHEMA queen_roles;
 COMMENT ON SCHEMA queen_roles IS
 'Internals of queen: one function for each role that is limited to some queues. queen.list_grants() shows what they hold.';
 
--- Where version 1.1 kept those grants. Rows arrive only with a dump of that version, and count by name until queen.adopt_grants() moves them.
+-- Where version 1.1 kept those grants. Rows arrive only with a dump of that version, and count by name until queen_internal.adopt_grants() moves them.
 CREATE TABLE queen.queue_grants (
 	role            text        NOT NULL COLLATE "C",
 	role_id         oid         NOT NULL,
@@ -269,20 +257,19 @@ COMMENT ON TYPE queen.reader IS
 'To record that a role is a reader of all queues, queen.grant_reader grants it USAGE on this type.';
 
 -- A role holds a right if it has all routines that the right had in some version, and none that came later: those are due to it.
-CREATE FUNCTION queen.name_rights(routines text[], OUT rights text[], OUT due text[])
+CREATE FUNCTION queen_internal.name_rights(routines text[], OUT rights text[], OUT due text[])
 LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
 	WITH routine AS (
 		SELECT l.routine, l.right_of, l.routine = ANY (routines) AS is_held, CASE
 			-- these two were an admin's before they became a consumer's
 			WHEN l.routine IN ('unsubscribe', 'hotlist_candidates') AND 'create_queue' <> ALL (routines) THEN 1
 			-- so were these, and a reader has them in any version
-			WHEN l.routine = ANY ('{list_groups, list_dead, list_dead_causes, search_dead, list_cron_rules, list_cron_runs}') AND 'create_queue' <> ALL (routines) THEN NULL
+			WHEN l.routine = ANY ('{list_groups, list_dead_causes, search_dead, list_cron_rules, list_cron_runs}') AND 'create_queue' <> ALL (routines) THEN NULL
 			WHEN l.routine = ANY ('{
-				push, push_batch, push_bytes, enqueue, enqueue_batch, schedule, cancel, cancel_prefix, schedule_cron, unschedule_cron, pop,
-				wait, notify_channel, peek, ack, ack_all, nack, extend, release, dequeue, acknowledge, acknowledge_batch, change_visibility,
-				reject, count_messages, subscribe, lag, list_dead, purge_dead, redrive, find, create_queue, configure, drop_queue,
-				purge_queue, pause, resume, unsubscribe, seek, seek_to_time, seek_to_end, list_queues, list_groups, peek_timer, list_timers,
-				count_timers, next_timer, list_crons, hotlist_candidates, hotlist_reseed}') THEN 0
+				push, push_batch, push_bytes, enqueue, enqueue_batch, schedule, cancel, cancel_prefix, unschedule_cron, pop, wait,
+				notify_channel, peek, ack, ack_all, nack, extend, release, dequeue, change_visibility, subscribe, lag, find, create_queue,
+				configure, drop_queue, purge_queue, pause, resume, unsubscribe, seek, seek_to_time, seek_to_end, list_groups, peek_timer,
+				list_timers, count_timers, next_timer, hotlist_candidates, hotlist_reseed}') THEN 0
 			WHEN l.routine = ANY ('{extend_all, release_all, requeue, requeue_batch, erase}') THEN 1
 			WHEN l.routine = ANY ('{
 				push_many, get_job, enqueue_bytes, enqueue_many, enqueue_array, declare_queue, schedule_bytes, cancel_job, declare_cron,
@@ -292,7 +279,10 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 			WHEN l.routine = ANY ('{
 				enqueue_flow, signal_job, list_steps, wait_job, enqueue_children, save_step, await_step, list_job_causes, list_options,
 				worker_declare, worker_take, worker_wait, worker_report}') THEN 3
-			ELSE 4 END AS release
+			WHEN l.routine = ANY ('{
+				deleted_until, declare_capture, drop_capture, backfill, list_captures, capture, list_cron_runs, pause_cron, resume_cron,
+				load_steps, step_key, signal_by_key, forget_failure, write_results, wait_results, retry_blocked, dismiss_problem}') THEN 4
+			ELSE 5 END AS release
 		-- these are not about single queues, and a limited admin lacks them
 		FROM queen.list_rights() l WHERE l.right_of NOT IN ('owner', 'public', 'handlers') AND l.routine NOT IN ('status', 'maintain', 'list_rights')),
 	dated AS (
@@ -310,11 +300,11 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 				THEN '{list_cron_runs}'::text[] END
 	FROM judged
 $$;
-COMMENT ON FUNCTION queen.name_rights(text[]) IS
+COMMENT ON FUNCTION queen_internal.name_rights(text[]) IS
 'Returns the rights that some routines amount to, and the routines of later versions that belong to these rights.';
 
 -- A stored grant counts only for the routines on which the role itself has EXECUTE, so whatever revokes that ends the grant.
-CREATE FUNCTION queen.held_grants(role_id oid) RETURNS SETOF queen.queue_grant LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 10
+CREATE FUNCTION queen_internal.held_grants(role_id oid) RETURNS SETOF queen.queue_grant LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 10
 	SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 	-- aclexplode() would decompress a stored list anew for each of its rows, and refuses an empty one
 	WITH callable AS MATERIALIZED (
@@ -350,17 +340,17 @@ CREATE FUNCTION queen.held_grants(role_id oid) RETURNS SETOF queen.queue_grant L
 	named AS MATERIALIZED (
 		SELECT u.grantee, u.given, CASE WHEN 'reader' = ANY (u.given) AND u.routines @> r.routines AND n.rights <> '{admin}'
 			THEN ARRAY(SELECT unnest(n.rights) EXCEPT SELECT unnest(r.routines)) || '{reader}' ELSE n.rights END AS rights
-		FROM usable u, queen.name_rights(u.routines) n, reading r)
+		FROM usable u, queen_internal.name_rights(u.routines) n, reading r)
 	SELECT DISTINCT pg_get_userbyid(s.grantee)::text, unnest(n.rights), s.queue, s.queue_prefix, s.consumer_group FROM scope s JOIN named n USING (grantee, given)
 	UNION ALL
 	-- this right has no queues of its own, and admins have drop_handler without it
 	SELECT pg_get_userbyid(grantee)::text, unnest(CASE count(*) WHEN 3 THEN '{handlers}' ELSE array_remove(array_agg(routine), 'drop_handler') END), NULL, NULL, NULL
 	FROM callable WHERE right_of = 'handlers' GROUP BY grantee
 $$;
-COMMENT ON FUNCTION queen.held_grants(oid) IS
+COMMENT ON FUNCTION queen_internal.held_grants(oid) IS
 'Returns the rows of queen.list_grants() for one role, or for all if it is null.';
 
-CREATE FUNCTION queen.store_grants(role_id oid, grants queen.queue_grant[])
+CREATE FUNCTION queen_internal.store_grants(role_id oid, grants queen.queue_grant[])
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	owned_by regrole := (SELECT e.extowner FROM pg_extension e WHERE e.extname = 'queen');
@@ -371,7 +361,7 @@ DECLARE
 	found_one record;
 	stranger oid;
 BEGIN
-	PERFORM queen.lock_grants();
+	PERFORM queen_internal.lock_grants();
 	FOR found_one IN
 		SELECT p.oid::regproc AS name, p.proowner, a.grantee FROM pg_proc p LEFT JOIN aclexplode(p.proacl) a ON a.is_grantable AND a.grantor = p.proowner
 		WHERE p.pronamespace = 'queen_roles'::regnamespace AND starts_with(p.prosrc, '-- [') AND coalesce(a.grantee, role_id) = role_id
@@ -396,22 +386,22 @@ BEGIN
 	EXECUTE format('GRANT EXECUTE ON FUNCTION %1$s() TO %2$s WITH GRANT OPTION; GRANT USAGE ON TYPE queen.queue_grant TO %2$s', holder, role_id::regrole);
 END
 $$;
-COMMENT ON FUNCTION queen.store_grants(oid, queen.queue_grant[]) IS
+COMMENT ON FUNCTION queen_internal.store_grants(oid, queen.queue_grant[]) IS
 'Replaces the list of queues that a limited role may use.';
 
-CREATE FUNCTION queen.lock_grants()
+CREATE FUNCTION queen_internal.lock_grants()
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_lock_grants';
-COMMENT ON FUNCTION queen.lock_grants() IS
+COMMENT ON FUNCTION queen_internal.lock_grants() IS
 'Waits for other transactions that change rights. Fails (40001) if the snapshot of this transaction does not show their changes.';
 
-CREATE FUNCTION queen.adopt_grants()
+CREATE FUNCTION queen_internal.adopt_grants()
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-	PERFORM queen.lock_grants();
-	-- every change of rights writes this row of the catalog, where queen.lock_grants() looks for it
+	PERFORM queen_internal.lock_grants();
+	-- every change of rights writes this row of the catalog, where queen_internal.lock_grants() looks for it
 	REVOKE USAGE ON TYPE queen.queue_grant FROM PUBLIC;
 	IF EXISTS (SELECT FROM queen.queue_grants) THEN
-		PERFORM queen.store_grants(r.oid, array_agg(h)) FROM queen.held_grants(NULL) h JOIN pg_roles r ON r.rolname = h.role
+		PERFORM queen_internal.store_grants(r.oid, array_agg(h)) FROM queen_internal.held_grants(NULL) h JOIN pg_roles r ON r.rolname = h.role
 		WHERE r.rolname IN (SELECT g.role FROM queen.queue_grants g)
 			AND r.oid IN (SELECT a.grantee FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.queue_grant'::regtype)
 		GROUP BY r.oid;
@@ -419,5 +409,5 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION queen.adopt_grants() IS
+COMMENT ON FUNCTION queen_internal.adopt_grants() IS
 'Begins a change of rights, and ties the grants that version 1.1 has stored to their roles.';

@@ -1,13 +1,13 @@
 -- Granting and revoking the rights of 85_rights.sql.
 
-CREATE FUNCTION queen.change_statistics_right(role_id oid, give boolean)
+CREATE FUNCTION queen_internal.change_statistics_right(role_id oid, give boolean)
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	-- each of these shows an admin or reader only its own tenant and queues
-	routines regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
-		queen.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
+	routines regprocedure[] := '{queen_internal.stat_blocked(), queen_internal.stat_limits(),
+		queen_internal.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
 		"queen.list_problems(text, integer, uuid)", "queen.list_queue_stats(text, text, text, boolean, text, integer)", queen.sum_queue_stats(),
-		"queen.list_limit_stats(text, integer)", queen.stat_app_workers(), "queen.stat_job_types(text, jsonb)",
+		"queen.list_limit_stats(text, integer)", queen_internal.stat_app_workers(), "queen.stat_job_types(text, jsonb)",
 		"queen.stat_history(text, text, text, interval, timestamptz, uuid, jsonb)", "queen.stat_problems(text, integer, uuid, jsonb)",
 		"queen.demand(text, text, jsonb)", queen.stat_demand(jsonb)}';
 	views text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
@@ -23,7 +23,7 @@ BEGIN
 	IF give OR NOT EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a
 		WHERE p.oid = 'queen.declare_handler(text, regprocedure, text, jsonb)'::regprocedure AND a.grantee = role_id)
 	THEN
-		routines := routines || 'queen.stat_handlers(jsonb)'::regprocedure;
+		routines := routines || 'queen_internal.stat_handlers(jsonb)'::regprocedure;
 		views := views || ', queen.pg_stat_queen_handlers';
 	END IF;
 	-- and a consumer keeps this function
@@ -34,10 +34,10 @@ BEGIN
 		CASE WHEN give THEN 'GRANT' ELSE 'REVOKE' END, CASE WHEN give THEN 'TO' ELSE 'FROM' END, role_id::regrole, array_to_string(routines, ', '), views);
 END
 $$;
-COMMENT ON FUNCTION queen.change_statistics_right(oid, boolean) IS
+COMMENT ON FUNCTION queen_internal.change_statistics_right(oid, boolean) IS
 'Lets an admin or reader read the statistics of its own queues, or revokes that.';
 
-CREATE FUNCTION queen.change_rights(role text, right_of text, give boolean, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL, consumer_group text DEFAULT NULL)
+CREATE FUNCTION queen_internal.change_rights(role text, right_of text, give boolean, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL, consumer_group text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
 	asked queen.queue_grant := ROW(role, right_of, queue, queue_prefix, consumer_group);
@@ -95,7 +95,8 @@ BEGIN
 		-- other rights need the schemas, too: on a proxy, those show by its foreign server
 		IF NOT give AND role <> 'pg_database_owner' AND NOT EXISTS (
 			SELECT FROM (
-				SELECT proacl FROM pg_proc WHERE pronamespace = 'queen'::regnamespace UNION ALL SELECT srvacl FROM pg_foreign_server WHERE srvname = 'queen_cluster') o (acl),
+				SELECT proacl FROM pg_proc WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace)
+				UNION ALL SELECT srvacl FROM pg_foreign_server WHERE srvname = 'queen_cluster') o (acl),
 				aclexplode(o.acl || makeaclitem(0, 0, 'EXECUTE', false)) a
 			WHERE a.grantee = grantee_id)
 		THEN
@@ -104,7 +105,7 @@ BEGIN
 		END IF;
 		RETURN;
 	END IF;
-	PERFORM queen.adopt_grants();
+	PERFORM queen_internal.adopt_grants();
 
 	SELECT array_agg(d.objid::regprocedure) INTO members
 	FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
@@ -112,7 +113,7 @@ BEGIN
 	SELECT '{"reader": "reader", "producer": "producer", "consumer": "consumer", "admin": "admin"}' || jsonb_object_agg(l.routine, l.right_of)
 	INTO right_by_routine FROM queen.list_rights() l;
 	reading := ARRAY(SELECT r FROM queen.list_reader_rights() r WHERE right_by_routine ->> r <> 'owner');
-	held := ARRAY(SELECT g FROM queen.held_grants(grantee_id) g WHERE coalesce(right_by_routine ->> g.right_of, g.right_of) <> 'handlers');
+	held := ARRAY(SELECT g FROM queen_internal.held_grants(grantee_id) g WHERE coalesce(right_by_routine ->> g.right_of, g.right_of) <> 'handlers');
 	is_limited := EXISTS (SELECT FROM unnest(held) g WHERE num_nonnulls(g.queue, g.queue_prefix, g.consumer_group) > 0) OR EXISTS (
 		SELECT FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.queue_grant'::regtype AND a.grantee = grantee_id AND a.grantee <> t.typowner);
 
@@ -165,7 +166,7 @@ BEGIN
 	END IF;
 
 	IF of_some OR is_limited AND right_of <> 'handlers' THEN
-		PERFORM queen.store_grants(grantee_id, CASE WHEN give THEN kept || asked ELSE kept END);
+		PERFORM queen_internal.store_grants(grantee_id, CASE WHEN give THEN kept || asked ELSE kept END);
 	END IF;
 	SELECT string_agg(p.oid::regprocedure::text, ', ') INTO changed
 	FROM pg_proc p JOIN queen.list_rights() l ON l.routine = p.proname
@@ -199,7 +200,7 @@ BEGIN
 		END IF;
 	END IF;
 	IF right_of IN ('admin', 'reader') AND (give OR NOT EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of IN ('admin', 'reader'))) THEN
-		PERFORM queen.change_statistics_right(grantee_id, give);
+		PERFORM queen_internal.change_statistics_right(grantee_id, give);
 	END IF;
 
 	-- consumers share queen.list_blocked() with those who read statistics
@@ -212,13 +213,19 @@ BEGIN
 	-- what the right to handlers shares with others stays as long as one of them does
 	IF right_of IN ('admin', 'handlers') THEN
 		callable := ARRAY(SELECT p.proname FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a
-			WHERE p.oid = ANY (members) AND p.proname IN ('declare_handler', 'drop_queue', 'stat_queues') AND a.grantee = grantee_id);
+			WHERE p.oid = ANY (members) AND p.proname IN ('declare_handler', 'drop_queue', 'stat_queue_states') AND a.grantee = grantee_id);
 		EXECUTE format(CASE WHEN callable && '{declare_handler, drop_queue}' THEN 'GRANT %s TO %I' ELSE 'REVOKE %s FROM %I' END,
 			'EXECUTE ON FUNCTION queen.drop_handler(text, text, jsonb)', role);
-		IF right_of = 'handlers' AND (give OR 'stat_queues' <> ALL (callable)) THEN
-			EXECUTE format('%1$s EXECUTE ON FUNCTION queen.stat_handlers(jsonb) %2$s %3$I; %1$s SELECT ON queen.pg_stat_queen_handlers %2$s %3$I',
+		IF right_of = 'handlers' AND (give OR 'stat_queue_states' <> ALL (callable)) THEN
+			EXECUTE format('%1$s EXECUTE ON FUNCTION queen_internal.stat_handlers(jsonb) %2$s %3$I; %1$s SELECT ON queen.pg_stat_queen_handlers %2$s %3$I',
 				CASE WHEN give THEN 'GRANT' ELSE 'REVOKE' END, CASE WHEN give THEN 'TO' ELSE 'FROM' END, role);
 		END IF;
+	END IF;
+
+	IF EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a
+		WHERE p.oid = ANY (members) AND p.pronamespace = 'queen_internal'::regnamespace AND a.grantee = grantee_id) = give
+	THEN
+		EXECUTE format(CASE WHEN give THEN 'GRANT %s TO %I' ELSE 'REVOKE %s FROM %I' END, 'USAGE ON SCHEMA queen_internal', role);
 	END IF;
 
 	-- a role is limited as long as it may call anything
@@ -233,7 +240,7 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION queen.change_rights(text, text, boolean, text, text, text) IS
+COMMENT ON FUNCTION queen_internal.change_rights(text, text, boolean, text, text, text) IS
 'Grants or revokes a right; queen.grant_producer and the others call it.';
 
 -- These are written in C, which can tell a null that a query has left from one that means "all".
@@ -299,7 +306,7 @@ COMMENT ON FUNCTION queen.revoke_backup(text, jsonb) IS
 
 CREATE FUNCTION queen.list_grants() RETURNS SETOF queen.queue_grant LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 10
 	SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-	SELECT * FROM queen.held_grants(NULL)
+	SELECT * FROM queen_internal.held_grants(NULL)
 	ORDER BY role COLLATE "C", right_of COLLATE "C", queue COLLATE "C", queue_prefix COLLATE "C", consumer_group COLLATE "C"
 $$;
 COMMENT ON FUNCTION queen.list_grants() IS

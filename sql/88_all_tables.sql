@@ -17,15 +17,6 @@ BEGIN
 END
 $$;
 
--- The library serves either type, and the views in a dump of version 1.2 may need the one that it had.
-DO $$
-BEGIN
-	IF current_setting('queen.json_message_text', true)::boolean THEN
-		ALTER TABLE queen.messages ALTER message_text TYPE json USING NULL;
-	END IF;
-END
-$$;
-
 -- ANALYZE would keep samples of content in pg_statistic, where queen.erase does not reach. The library uses no planner.
 DO $$
 DECLARE

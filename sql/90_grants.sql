@@ -5,13 +5,13 @@ RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_cata
 DECLARE
 	holder record;
 BEGIN
-	PERFORM queen.adopt_grants();
+	PERFORM queen_internal.adopt_grants();
 	FOR holder IN
 		WITH member AS (
 			SELECT p.oid, p.proname::text AS routine, p.proowner, p.proacl FROM pg_proc p JOIN pg_depend d ON d.objid = p.oid JOIN pg_extension e ON e.oid = d.refobjid
 			WHERE e.extname = 'queen' AND d.refclassid = 'pg_extension'::regclass AND d.deptype = 'e' AND d.classid = 'pg_proc'::regclass AND p.proacl IS NOT NULL),
 		alike AS (
-			SELECT array_agg(grantee) AS grantees, (queen.name_rights(routines)).due FROM (
+			SELECT array_agg(grantee) AS grantees, (queen_internal.name_rights(routines)).due FROM (
 				SELECT a.grantee, array_agg(m.routine ORDER BY m.routine) AS routines FROM member m, aclexplode(m.proacl || '{}'::aclitem[]) a
 				WHERE a.grantee <> m.proowner GROUP BY a.grantee) g
 			GROUP BY routines)
@@ -28,8 +28,15 @@ BEGIN
 			EXECUTE format('GRANT USAGE ON TYPE queen.message_batch TO %s', holder.roles);
 		END IF;
 	END LOOP;
-	PERFORM queen.change_statistics_right(r.oid, true) FROM pg_roles r
-	WHERE r.rolname IN (SELECT g.role FROM queen.held_grants(NULL) g WHERE g.right_of IN ('admin', 'reader'));
+	PERFORM queen_internal.change_statistics_right(r.oid, true) FROM pg_roles r
+	WHERE r.rolname IN (SELECT g.role FROM queen_internal.held_grants(NULL) g WHERE g.right_of IN ('admin', 'reader'));
+	FOR holder IN
+		SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS role FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a
+		WHERE p.pronamespace = 'queen_internal'::regnamespace AND a.grantee <> p.proowner
+			AND has_schema_privilege(a.grantee, 'queen', 'USAGE') AND NOT has_schema_privilege(a.grantee, 'queen_internal', 'USAGE')
+	LOOP
+		EXECUTE format('GRANT USAGE ON SCHEMA queen_internal TO %s', holder.role);
+	END LOOP;
 	-- only pg_dump has a use for this table
 	PERFORM queen.grant_backup(r.rolname) FROM pg_class c, aclexplode(c.relacl) a JOIN pg_roles r ON r.oid = a.grantee
 	WHERE c.oid = 'queen.queue_grants'::regclass AND a.grantee <> c.relowner AND a.privilege_type = 'SELECT'
@@ -53,7 +60,7 @@ BEGIN
 				AND d.deptype OPERATOR(pg_catalog.=) 'e'),
 		object AS (
 			SELECT 'SCHEMA' AS kind, n.oid::pg_catalog.regnamespace::pg_catalog.text AS name, n.nspowner AS owner, n.nspacl AS acl
-			FROM pg_catalog.pg_namespace n WHERE n.nspname OPERATOR(pg_catalog.=) ANY ('{queen, queen_roles}')
+			FROM pg_catalog.pg_namespace n WHERE n.nspname OPERATOR(pg_catalog.=) ANY ('{queen, queen_internal, queen_roles}')
 			UNION ALL
 			SELECT 'ROUTINE', p.oid::pg_catalog.regprocedure::pg_catalog.text, p.proowner, coalesce(p.proacl, pg_catalog.acldefault('f', p.proowner))
 			FROM pg_catalog.pg_proc p JOIN member m ON m.objid OPERATOR(pg_catalog.=) p.oid AND m.classid OPERATOR(pg_catalog.=) p.tableoid
@@ -74,25 +81,23 @@ BEGIN
 END
 $$;
 
-GRANT USAGE ON SCHEMA queen TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_blocked() TO pg_monitor;
+GRANT USAGE ON SCHEMA queen, queen_internal TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_blocked() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.status() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_collector() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_groups() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_hotlist() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_hotlist_pool() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_aborted() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_collector() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_hotlist() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_hotlist_pool() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_aborted() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_dedup() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_limit_overflows() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_limits() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_queues() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_rollup() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_storage(oid) TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_events() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_events_memory() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_timers() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_workers() TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_queue_states() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_limit_overflows() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_limits() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_rollup() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_storage(oid) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_events() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_events_memory() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_timers() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_workers() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_queue_states() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_group_states(text) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_consumers(text) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.throughput(text, text, interval, interval, timestamptz, uuid) TO pg_monitor;
@@ -101,11 +106,11 @@ GRANT EXECUTE ON FUNCTION queen.list_queue_stats(text, text, text, boolean, text
 GRANT EXECUTE ON FUNCTION queen.sum_queue_stats() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.list_blocked(text, integer) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.list_limit_stats(text, integer) TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_app_workers() TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_app_workers() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_job_types(text, jsonb) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_history(text, text, text, interval, timestamptz, uuid, jsonb) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_problems(text, integer, uuid, jsonb) TO pg_monitor;
-GRANT EXECUTE ON FUNCTION queen.stat_handlers(jsonb) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen_internal.stat_handlers(jsonb) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.demand(text, text, jsonb) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_demand(jsonb) TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_aborted TO pg_monitor;
@@ -127,9 +132,6 @@ GRANT SELECT ON queen.pg_stat_queen_tenants TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_timers TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_workers TO pg_monitor;
 
--- These two ask whether the caller may call stat_queues() and stat_groups(), which their views called until version 1.1.
-GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states(text) TO PUBLIC;
-
 -- These read only their arguments, or the caller's own rights.
 GRANT EXECUTE ON FUNCTION queen.job_type, queen.job_arguments, queen.error_cause, queen.has_right TO PUBLIC;
 
@@ -140,8 +142,8 @@ GRANT EXECUTE ON FUNCTION queen.check_lease TO PUBLIC;
 -- omits it. These are ordinary grants, as after an update, where one of the extension's own would hide earlier grants from pg_dump.
 CREATE FUNCTION queen.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';
 SELECT queen.run_outside_extension('GRANT USAGE ON SCHEMA queen TO pg_database_owner;
-	GRANT SELECT ON queen.queue_ids, queen.partition_ids, queen.group_ids, queen.dead_ids, queen.dropped_ids, queen.message_orders, queen.channel_secret
-	TO pg_database_owner');
+	GRANT SELECT ON queen.queue_ids, queen.partition_ids, queen.group_ids, queen.dead_ids, queen.dropped_ids, queen.message_orders, queen.channel_secret,
+		queen.updated_at TO pg_database_owner');
 DROP FUNCTION queen.run_outside_extension(text);
 
 DO $$

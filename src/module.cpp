@@ -9,6 +9,7 @@
 #include "consumer/roster.h"
 #include "hotlist/pool.h"
 #include "hotlist/xact_notes.h"
+#include "jobs/bare_keys.h"
 #include "limits/admission.h"
 #include "log/catalog/group_activity.h"
 #include "log/catalog/push_feed.h"
@@ -118,6 +119,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::agenda, &queen::agenda_participant);
 	queen::job_ended_hook = queen::work_dedup_continue;
 	queen::dedup_has_passed_hook = queen::work_dedup_has_passed;
+	queen::bare_key_hook = queen::bare_key_find;
 	queen::events_init();
 	queen::launcher_init();
 }

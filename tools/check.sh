@@ -12,10 +12,9 @@
 #                          the suites too. A name that selects no test is an error.
 #   LANES=2                suites with servers at a time (3 in the tier quick); those without run beside, at a low priority
 #   CLI_SANITIZE=no        cli_more and pages use the program without sanitizers, which is faster
-#   TAP_ALL_SERVERS=1      tap_more runs only the files that say "servers: all"
 #   VALGRIND=1             the servers of the regression, isolation and TAP tests run under valgrind (tools/check_assert.sh);
 #                          VALGRIND_OPTS=--track-origins=yes says more about a fault
-#   FUZZ_SECONDS=20        how long to fuzz              PROVE_JOBS=4   TAP files at a time
+#   FUZZ_SECONDS=20        how long to fuzz              PROVE_JOBS=2   TAP files at a time; by default, one for each core
 #   SOAK_SECONDS=30        how long to soak              SEED=1         what the soak draws from (tools/soak.sh)
 #   SUITE_TIMEOUT=3300     seconds until a suite with servers is stopped and has failed
 #   KEEP=1                 keep the temporary directory that the servers ran in

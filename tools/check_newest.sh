@@ -19,4 +19,4 @@ cp package{,-lock}.json "$pinned"
 
 cd "$TOP"
 git --no-pager diff --unified=0 tools/pinned/{python-newest/requirements.txt,npm-newest/package.json} || true
-SUITES=${SUITES:-build clients_more clients_lint conformance_more slips} tools/check.sh
+SUITES=${SUITES:-build client_python_more client_celery client_django client_node clients_lint conformance_more slips} tools/check.sh

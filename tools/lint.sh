@@ -28,8 +28,8 @@ verdict "cli: dependencies run one way" "$(cxx cli/src | xargs awk -F '[/"]' '
 	FNR == 1 { split(FILENAME, path, "/"); if (!(path[3] in rank)) print FILENAME ": its folder has no place in tools/lint.sh" }
 	/^#include ".*\// && rank[$2] > rank[path[3]] { print FILENAME ": " $0 }')"
 
-# but for documents, expected output, and what a release froze
-verdict "no file over 700 lines" "$(own '\.(c|cpp|css|go|h|html|inc|in|java|js|mk|php|p[lmy]|rb|sh|spec|sql|ts|ya?ml)$|(^|/)(Makefile|rules|run)$' | grep -v '^sql/released/' |
+# but for documents and expected output
+verdict "no file over 700 lines" "$(own '\.(c|cpp|css|go|h|html|inc|in|java|js|mk|php|p[lmy]|rb|sh|spec|sql|ts|ya?ml)$|(^|/)(Makefile|rules|run)$' |
 	xargs -r wc -l | awk '$1 > 700 && $2 != "total" { print $2 ": " $1 " lines" }')"
 
 verdict "no unfinished marks" "$(grep -rnIwE 'TO''DO|FIX''ME|X''XX' --exclude-dir=build --exclude-dir=.git --exclude-dir=node_modules \
@@ -47,25 +47,8 @@ verdict "an xxHash before 0.8 is refused" "$(
 
 verdict "alerts and dashboard" "$(test/monitoring/check.py build/unpacked/usr/bin/promtool 2>&1)"
 
-# ---- what was released stays as it was ----
-
 # The server reads a script in the database's encoding.
-verdict "scripts are ASCII" "$(LC_ALL=C grep -rnP '[^\x00-\x7f]' --include='*.sql' --exclude-dir=released sql cluster/sql || true)"
-
-verdict "released scripts are frozen" "$(
-	sums=sql/released/SHA256SUMS
-	for f in sql/released/*.sql; do
-		grep -qsxF "$(sha256sum "$f")" "$sums" || say "$f: not as $sums has it"
-	done
-	sha256sum --quiet -c "$sums" 2>&1 || true
-	for script in $(mk -s print-install-script print-cluster-script); do
-		[ ! -e "sql/released/${script##*/}" ] || cmp "$script" "sql/released/${script##*/}" 2>&1 ||
-			say "a change of the SQL after a release needs a new default_version and an update script"
-	done
-	for f in sql/upgrade/*.sql; do
-		[ ! -e "sql/released/queen--${f##*--}" ] || say "$f: updates to a released version, so it belongs in sql/released"
-	done
-)"
+verdict "scripts are ASCII" "$(LC_ALL=C grep -rnP '[^\x00-\x7f]' --include='*.sql' sql cluster/sql || true)"
 
 verdict "all files name the version of queen.control" "$(
 	version=$(sed -nE "s/^default_version = '(.*)'$/\1/p" queen.control)

@@ -1,5 +1,5 @@
 #!/usr/bin/env perl
-# lint_sql.pl FILE…: what every install script must keep to, and every update script that is not yet released.
+# lint_sql.pl FILE…: what every install script must keep to, and every update script.
 # lint_sql.pl --self-test: tries the rules for update scripts on the samples at the end of this file.
 #
 # Each rule prints "ok NAME" or "not ok NAME" and its findings.
@@ -10,7 +10,6 @@ my @rules = (
 	'sql: functions that are not in C pin search_path',
 	'sql: no right is granted to PUBLIC',
 	'sql: no update script writes a system catalog',
-	'sql: no update script drops, renames or moves a released function',
 	'sql: every update script makes open sessions check the version');
 my %findings;
 sub found { my ($rule, @where) = @_; push @{ $findings{ $rules[$rule] } }, join(': ', @where); }
@@ -39,36 +38,28 @@ sub check_update
 	my $text = executable_text(@_);
 	my $catalog = qr/(?:pg_catalog\s*\.\s*[\w%]+|pg_(?!temp\b)\w+)/i;
 	my $write = qr/\b(?:INSERT\s+INTO|UPDATE|DELETE\s+FROM|MERGE\s+INTO|COPY|TRUNCATE(?:\s+TABLE)?(?:\s+[\w.\s*]+,)*)\s*(?:\bONLY\b)?[\s(]*/i;
-	my $routine = qr/(?:FUNCTION|PROCEDURE|ROUTINE|AGGREGATE)/i;
-	my $temporary = qr/pg_temp\.\w+\s*(?:\([^()]*\))?/i;
 	my @patterns = (
-		[ 2, qr/$write\b$catalog/ ],
-		[ 2, qr/$write(?:%|'\s*\|\|)[^;]*'$catalog'/ ], # the table is an argument of format(), or is appended
-		[ 3, qr/\bDROP\s+$routine\b(?!\s+(?:IF\s+EXISTS\s+)?$temporary(?:\s*,\s*$temporary)*\s*;)/i ],
-		[ 3, qr/\bDROP\s+(?:OWNED\b|%|'\s*\|\|)/i ],
-		[ 3, qr/\bDROP\b[^;]*?(?<!\bDELETE\s)(?<!\bUPDATE\s)\bCASCADE\b/i ],
-		[ 3, qr/\bALTER\s+EXTENSION\s+\S+\s+DROP\b/i ],
-		[ 3, qr/\bALTER\b[^;]*?\bRENAME\b/i ],
-		[ 3, qr/\bALTER\s+(?:$routine\b|EXTENSION\b|%)[^;]*?\bSET\s+SCHEMA\b/i ]);
+		qr/$write\b$catalog/,
+		qr/$write(?:%|'\s*\|\|)[^;]*'$catalog'/); # the table is an argument of format(), or is appended
 	my @found;
 
 	$text =~ tr/"//d;
 	$text =~ s/'(\s*)\|\|(\s*)'/"$1$2" =~ s{[^\n]}{}gr/ge; # join the pieces of a string
 	foreach my $pattern (@patterns)
 	{
-		while ($text =~ /$pattern->[1]/g)
+		while ($text =~ /$pattern/g)
 		{
 			my ($before, $words) = ($`, $&);
-			push @found, [ $pattern->[0], 1 + ($before =~ tr/\n//), $words =~ s/\s+/ /gr ];
+			push @found, [ 2, 1 + ($before =~ tr/\n//), $words =~ s/\s+/ /gr ];
 		}
 	}
-	push @found, [ 4, 1, "missing: $invalidation" ] unless $text =~ /^\Q$invalidation\E/m;
+	push @found, [ 3, 1, "missing: $invalidation" ] unless $text =~ /^\Q$invalidation\E/m;
 	return @found;
 }
 
 if ("@ARGV" eq '--self-test')
 {
-	my %rule_of = (good => '', catalog => 2, function => 3);
+	my %rule_of = (good => '', catalog => 2);
 
 	@ARGV = ();
 	@rules = ('sql: the rules for update scripts judge their samples correctly');
@@ -79,7 +70,7 @@ if ("@ARGV" eq '--self-test')
 
 		found(0, "not judged \"$kind\"", $sql) if join(' ', sort keys %broken) ne $rule_of{$kind};
 	}
-	found(0, 'a script without the invalidation passes') unless grep { $_->[0] == 4 } check_update("-- $invalidation\n");
+	found(0, 'a script without the invalidation passes') unless grep { $_->[0] == 3 } check_update("-- $invalidation\n");
 }
 
 foreach my $file (@ARGV)
@@ -89,7 +80,7 @@ foreach my $file (@ARGV)
 
 	if ($file =~ m{(?:^|/)sql/upgrade/})
 	{
-		my $is_part = $file !~ /--/; # the script that it is appended to has the invalidation
+		my $is_part = $file !~ m{--|/00_}; # the first part of a script has the invalidation
 
 		found($_->[0], "$file:$_->[1]", $_->[2]) foreach check_update($is_part ? "$text\n$invalidation" : $text);
 	}
@@ -126,13 +117,11 @@ foreach my $file (@ARGV)
 			next if ($language // 'sql') =~ /^(?:c|internal|plproxy)$/i || $s =~ /\bBEGIN\s+ATOMIC\b|\bRETURN\b/i;
 			found(0, "$file:$at", $name) unless $commits{$name} || $s =~ /\bSET\s+search_path\b/i;
 		}
-		# these two check the privileges on the released functions themselves (successors in src/server/rights/rights.cpp)
-		my $checks_itself = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.stat_queue_states\(\), queen\.stat_group_states\(text\) TO PUBLIC\s*;?\s*$/;
 		# these show nothing that the caller does not know, and "queen ls" needs them for roles that were granted list_jobs by hand
 		my $reads_no_data = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.job_type, queen\.job_arguments, queen\.error_cause, queen\.has_right TO PUBLIC\s*;?\s*$/;
 		# this one changes nothing, and answers only the holder of a lease
 		my $needs_lease = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.check_lease TO PUBLIC\s*;?\s*$/;
-		found(1, "$file:$at") if !$checks_itself && !$reads_no_data && !$needs_lease && $s =~ /^\s*GRANT\b.*\bTO\b[^;]*\bPUBLIC\b/is;
+		found(1, "$file:$at") if !$reads_no_data && !$needs_lease && $s =~ /^\s*GRANT\b.*\bTO\b[^;]*\bPUBLIC\b/is;
 		found(1, "$file:$at") if $s =~ /^\s*ALTER\s+DEFAULT\s+PRIVILEGES\b.*\bGRANT\b.*\bPUBLIC\b/is;
 	}
 }
@@ -164,25 +153,8 @@ catalog   DO $$ BEGIN EXECUTE format('DELETE FROM %I', 'pg_depend'); END $$;
 catalog   DO $$ BEGIN EXECUTE format($f$DELETE FROM pg_catalog.%I$f$, name); END $$;
 catalog   SELECT '--'; UPDATE pg_proc SET pronargs = 2;
 
-function  DROP FUNCTION queen.pop;
-function  drop procedure if exists queen.erase;
-function  DROP ROUTINE pg_temp.helper(), queen.release(uuid);
-function  DO $$ BEGIN EXECUTE format('DROP FUNCTION %s', f); END $$;
-function  DO $$ BEGIN EXECUTE format('DROP %s %s', kind, name); END $$;
-function  ALTER EXTENSION queen DROP FUNCTION queen.release(uuid);
-function  ALTER EXTENSION queen_cluster DROP VIEW queen_cluster.v;
-function  ALTER FUNCTION queen.release(uuid) RENAME TO give_back;
-function  ALTER SCHEMA queen_proxy RENAME TO other;
-function  ALTER ROUTINE queen.release(uuid)<NL>SET SCHEMA public;
-function  DROP TYPE queen.message CASCADE;
-function  DROP OWNED BY somebody;
-
-good      -- UPDATE pg_proc, then DROP FUNCTION queen.pop
-good      COMMENT ON FUNCTION queen.f() IS 'Does not UPDATE pg_proc; nor DROP FUNCTION.';
+good      -- UPDATE pg_proc
+good      COMMENT ON FUNCTION queen.f() IS 'Does not UPDATE pg_proc; nor DELETE FROM pg_depend.';
 good      UPDATE queen.queues SET name = relname FROM pg_class;
 good      INSERT INTO pg_temp.seen SELECT oid FROM pg_proc FOR UPDATE;
 good      SELECT pg_catalog.pg_extension_config_dump('queen.job_keys', '');
-good      DROP FUNCTION pg_temp.helper(integer, text);
-good      DROP INDEX queen.old_idx; REVOKE ALL ON FUNCTION queen.f FROM PUBLIC CASCADE;
-good      ALTER TABLE queen.t DROP CONSTRAINT c, ADD FOREIGN KEY (a) REFERENCES queen.u ON DELETE CASCADE;
-good      CREATE OR REPLACE FUNCTION queen.f() RETURNS integer RETURN 1;

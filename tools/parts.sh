@@ -1,7 +1,6 @@
 # parts.sh: runs the parts of a long job and adds up their results; to be sourced.
 #
 #   part NAME COMMAND…   shows its output and counts its last line "N passed, N failed". A part without that line has failed.
-#                        PART_SECONDS replaces the time, for a part that has run in the background
 #   parts_report         prints a table of the parts and their suites, the skips, the failures and the total, and returns the verdict
 #   counted COMMAND…     for a command that prints "ok …" and "not ok …" lines: adds the last line
 #
@@ -32,7 +31,7 @@ part() {
 	if [ "$failed" = 0 ] && { [ "$rc" != 0 ] || [ -n "$forbidden" ]; }; then failed=1; fi
 
 	parts_passed=$((parts_passed + passed)) parts_failed=$((parts_failed + failed))
-	parts_table+=$(printf '%-34s %5d passed, %3d failed %6d s' "$name" "$passed" "$failed" "${PART_SECONDS:-$((SECONDS - start))}")$'\n'
+	parts_table+=$(printf '%-34s %5d passed, %3d failed %6d s' "$name" "$passed" "$failed" "$((SECONDS - start))")$'\n'
 	suites=$(awk '/^[a-z_]+ +[0-9]+ passed, .* s of CPU$/ { printf "    %-30s%s\n", $1, substr($0, 21) }' "$log")
 	parts_table+=${suites:+$suites$'\n'}
 	[ -z "$skips" ] || parts_skips+=$skips$'\n'

@@ -8,7 +8,6 @@ Runs inside tools/with_server.sh (make reference). The pages are written by hand
 
     functions NAME...   a section for each: signature, where it may run, who may call it, and its comment
     summary NAME...     the same as one table
-    internals           the names of the functions that no page describes
     options KIND        the options that only "work" or "log" queues have, or "both", from queue_options.inc
     settings            from pg_settings
     objects             types, tables and views that have a comment
@@ -18,7 +17,7 @@ for each argument, in order. Types and defaults come from the catalog, in the no
 
 To find out where a function may run, the script calls it with nulls: functions in C check the transaction before their
 arguments. (One in PL/pgSQL may not, and then counts as one that writes.) The check also requires errors.md to list
-every SQLSTATE that the sources raise.
+every SQLSTATE that the sources raise, and a page for each function of the schema queen.
 """
 import argparse
 import os
@@ -142,7 +141,7 @@ class Function:
 
 
 class Functions:
-    def __init__(self, named: set[str]) -> None:
+    def __init__(self) -> None:
         self.all: dict[str, Function] = {}
         # list_rights() leaves out who may read statistics
         right_of = {name: right for name, right in rows("""
@@ -150,8 +149,7 @@ class Functions:
                     CASE WHEN is_read THEN 'reader' END,
                     CASE WHEN right_of = 'public' THEN 'any' WHEN is_read AND right_of = 'admin' THEN NULL
                          WHEN right_of <> 'owner' THEN right_of END,
-                    CASE routine WHEN 'drop_handler' THEN 'admin' WHEN 'stat_handlers' THEN 'handlers'
-                         WHEN 'list_blocked' THEN 'consumer' END,
+                    CASE routine WHEN 'drop_handler' THEN 'admin' WHEN 'list_blocked' THEN 'consumer' END,
                     CASE WHEN right_of <> 'public' AND has_function_privilege('pg_monitor', p.oid, 'EXECUTE')
                          THEN '`pg_monitor`' END), ''),
                   'owner')
@@ -170,7 +168,6 @@ class Functions:
                   AND prorettype NOT IN ('trigger'::regtype, 'event_trigger'::regtype)
                 ORDER BY p.oid"""):
             self.all[name] = Function(name, signature, nulls, kind, result, comment, language, right_of[name], view)
-        self.left = [name for name in self.all if name not in named]
 
     def select(self, names: list[str]) -> list[Function]:
         try:
@@ -235,7 +232,7 @@ def options_text(kind: str) -> str:
     lines = []
     for name, work, log, option_type, low, high, meaning in rows("""
             SELECT name, w.options ->> name, l.options ->> name, type, minimum, maximum, meaning
-            FROM queen_test_option_rows() WITH ORDINALITY, queen.list_queues() w, queen.list_queues() l
+            FROM queen_test_option_rows() WITH ORDINALITY, queen.describe_queues() w, queen.describe_queues() l
             WHERE w.queue = 'work' AND l.queue = 'log' AND w.options || l.options ? name ORDER BY ordinality"""):
         if kind in (["both"] if work == log else [has for has, default in (("work", work), ("log", log)) if default]):
             default = log if kind == "log" else work
@@ -308,6 +305,14 @@ def states() -> set[str]:
     return found
 
 
+def undescribed(functions: Functions, parts: list[tuple[str, list[str]]], pages: list[Path]) -> list[str]:
+    """Functions of the schema queen that no generated part has. For those of triggers, a mention is enough."""
+    described = {name for kind, names in parts if kind in ("functions", "summary") for name in names}
+    mentioned = {name for page in pages for name in re.findall(r"\bqueen\.(\w+)", page.read_text("utf-8"))}
+    return [name for name, in rows("SELECT proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace ORDER BY 1")
+            if name not in (described if name in functions.all else mentioned)]
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--check", action="store_true")
@@ -318,11 +323,10 @@ def main() -> None:
     prepare()
     pages = sorted(PAGES.glob("*.md"))
     parts = [(m[2], m[3].split()) for page in pages for m in PART.finditer(page.read_text("utf-8"))]
-    functions = Functions({name for kind, names in parts if kind in ("functions", "summary") for name in names})
+    functions = Functions()
     made: dict[str, Callable[[list[str]], str]] = {
         "functions": lambda names: "\n".join(f.section() for f in functions.select(names)),
         "summary": lambda names: table(["Function", "Description", "Use"], [f.row() for f in functions.select(names)]),
-        "internals": lambda _: ", ".join(f"`{name}`" for name in sorted(functions.left)) + ".\n",
         "options": lambda kinds: options_text(kinds[0]),
         "settings": lambda _: settings_text(),
         "objects": lambda _: objects_text(),
@@ -330,6 +334,8 @@ def main() -> None:
     errors = (PAGES / "errors.md").read_text("utf-8")
     wrong = [f"nothing is generated for {kind}" for kind in made if kind not in dict(parts)]
     wrong += [f"errors.md lacks SQLSTATE {state}" for state in sorted(states()) if f"`{state}`" not in errors]
+    wrong += [f"no page describes queen.{name}: add it to one, or move it to queen_internal"
+              for name in undescribed(functions, parts, pages)]
     for page in options.pages or pages:
         old = page.read_text("utf-8")
         new = PART.sub(lambda m: m[1] + made[m[2]](m[3].split()) + m[5], old)

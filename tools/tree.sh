@@ -48,6 +48,8 @@ else
 	find "$dir$lib" "$dir$share/extension" -maxdepth 1 -type l \( -name 'queen.*' -o -name 'queen--*' -o -name 'queen_*' \) -delete
 fi
 
+ln -sfn "$("$TOP/tools/old_release.sh" --cache)" "$dir$lib/queen_releases" # for test/t/OldRelease.pm
+
 install_into() { mk -s "$@" install "DESTDIR=$dir" >/dev/null; }
 exec {lock}<"$TOP/Makefile" && flock "$lock" # this builds, and tests start several servers at once
 install_into -C "$TOP" install-for-tests

@@ -257,7 +257,7 @@ run_side(bool adds)
 		if (client.leases.size() > 0)
 			client.connection.run("SELECT queen.ack_all($1)", {client.leases});
 		if (client.ids.size() > 0)
-			client.connection.run("SELECT queen.acknowledge_batch($1, $2)", {client.ids, client.receipts});
+			client.connection.run("SELECT queen.complete_batch($1, $2)", {client.ids, client.receipts});
 		if (client.pgmq_ids.size() > 0)
 			client.connection.run(pgmq_delete, {client.pgmq_ids});
 	});

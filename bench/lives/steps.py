@@ -13,19 +13,17 @@ from .flows import maintain
 from .harness import Figures, Meter, Sample, is_chosen, print_bar, print_table, scaled, started, take_turns
 from .servers import CURRENT, RELEASED, Postgres, Version, family_time, process_time
 
-SWITCHED = 'queen, `defaults="1.4"`'
-SIDES = {"queen": (CURRENT, ""), SWITCHED: (CURRENT, "1.4"), RELEASED.name: (RELEASED, "")}
-OURS = ("queen", SWITCHED)
+SIDES = {"queen": CURRENT, RELEASED.name: RELEASED}
 
 
 class Stepper(Application):
-    def __init__(self, stack: ExitStack, version: Version, defaults: str, steps: int, waits: int = 0,
+    def __init__(self, stack: ExitStack, version: Version, steps: int, waits: int = 0,
                  logs_calls: bool = False) -> None:
         self.postgres = Postgres(stack, version, *(["log_statement = all"] if logs_calls else []))
         self.postgres.execute("SET log_statement = none")
         super().__init__(stack, self.postgres, "queen.messages",
                          [sys.executable, str(PROGRAMS / "python_app.py"), "pg_queen", str(steps), str(waits)],
-                         PYTHONPATH=f"{version.tree}/clients/python/src", QUEEN_DEFAULTS=defaults)
+                         PYTHONPATH=f"{version.tree}/clients/python/src")
         self.tell("start")
 
     def worker_time(self) -> float:
@@ -52,8 +50,7 @@ class Stepper(Application):
 
 
 def compare_costs() -> None:
-    makers = {name: partial(Stepper, version=version, defaults=defaults, steps=5)
-              for name, (version, defaults) in SIDES.items()}
+    makers = {name: partial(Stepper, version=version, steps=5) for name, version in SIDES.items()}
     with started(makers) as sides:
         for side in sides.values():
             side.turn(scaled(100))  # warms up
@@ -66,14 +63,13 @@ def compare_costs() -> None:
                  f"against {RELEASED.name}", "WAL, bytes"],
                 ([name, results["all"][name].median, ratio("all", name), results["worker"][name].median,
                   ratio("worker", name), results["wal"][name].median] for name in sides))
-    for name in OURS:
-        print_bar(f"five steps in {name} against {RELEASED.name}, server and worker", ratio("both", name), at_most=1)
+    print_bar(f"five steps against {RELEASED.name}, server and worker", ratio("both", "queen"), at_most=1)
     print()
 
 
-def count_calls(version: Version, defaults: str, steps: int, waits: int) -> int:
+def count_calls(version: Version, steps: int, waits: int) -> int:
     with ExitStack() as stack:
-        side = Stepper(stack, version, defaults, steps, waits, logs_calls=True)
+        side = Stepper(stack, version, steps, waits, logs_calls=True)
         side.calls_of_a_job()  # connects
         calls = side.calls_of_a_job()
     return calls
@@ -81,14 +77,13 @@ def count_calls(version: Version, defaults: str, steps: int, waits: int) -> int:
 
 def compare_calls() -> None:
     shapes = [(10 * waits, waits) for waits in (scaled(10), 3 * scaled(10))]
-    calls = {name: [count_calls(*side, *shape) for shape in shapes]
-             for name, side in SIDES.items() if is_chosen("ONLY", name)}
+    calls = {name: [count_calls(version, *shape) for shape in shapes]
+             for name, version in SIDES.items() if is_chosen("ONLY", name)}
     growth = {name: Sample([large / small]) for name, (small, large) in calls.items()}
     print_table(["calls of a job", *(f"{steps} steps, {waits} waits" for steps, waits in shapes), "growth"],
                 ([name, *(f"{count:,}" for count in calls[name]), growth[name]] for name in calls))
-    for name in OURS:
-        # In proportion is 3. How often the worker waits in vain depends on the machine.
-        print_bar(f"calls for three times the steps and waits in {name}", growth.get(name, Sample([])), at_most=3.3)
+    # In proportion is 3. How often the worker waits in vain depends on the machine.
+    print_bar("calls for three times the steps and waits", growth.get("queen", Sample([])), at_most=3.3)
 
 
 def run() -> None:

@@ -31,7 +31,7 @@ STATEMENT = re.compile(r"LOG:  (?:statement|execute [^:]*): ")
 def node_sides() -> dict[str, Maker]:
     options = {"milliseconds": MILLISECONDS, "concurrency": HANDLERS}
     return {
-        "queen, Node": partial(apps.node, defaults="1.4", milliseconds=MILLISECONDS),
+        "queen, Node": partial(apps.node, milliseconds=MILLISECONDS),
         "BullMQ, durable Redis": lambda stack: apps.bullmq_on_redis(stack, True, **options),
         "BullMQ, default Redis": lambda stack: apps.bullmq_on_redis(stack, False, **options),
         "BullMQ, PostgreSQL": partial(apps.bullmq_on_postgres, **options),
@@ -44,7 +44,7 @@ def node_sides() -> dict[str, Maker]:
 
 
 def python_sides() -> dict[str, Maker]:
-    early = {"MILLISECONDS": str(MILLISECONDS), "PROCESSES": str(HANDLERS), "QUEEN_DEFAULTS": "1.4"}
+    early = {"MILLISECONDS": str(MILLISECONDS), "PROCESSES": str(HANDLERS)}
     late = {**early, "ACKS_LATE": "1"}
     return {
         "queen, Python": lambda stack: apps.python(stack, "pg_queen", CURRENT, **early),

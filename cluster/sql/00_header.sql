@@ -5,9 +5,9 @@
 -- Most routines are generated from queen's catalog, so an older queen would leave some out for good.
 DO $$
 BEGIN
-	IF (SELECT string_to_array(extversion, '.')::integer[] < '{1, 4}' FROM pg_extension WHERE extname = 'queen') THEN
-		RAISE EXCEPTION 'queen_cluster needs version 1.4 of queen' USING ERRCODE = 'object_not_in_prerequisite_state',
-			HINT = 'Run ALTER EXTENSION queen UPDATE, or create queen_cluster with the VERSION that queen has.';
+	IF (SELECT string_to_array(extversion, '.')::integer[] < '{2,0}' FROM pg_extension WHERE extname = 'queen') THEN
+		RAISE EXCEPTION 'queen_cluster needs version 2.0 of queen' USING ERRCODE = 'object_not_in_prerequisite_state',
+			HINT = 'Run ALTER EXTENSION queen UPDATE.';
 	END IF;
 END
 $$;

@@ -165,7 +165,7 @@ LANGUAGE C AS '$libdir/queen', 'queen_node_watch';
 CREATE FUNCTION queen_node.hint_counters(OUT sent bigint, OUT coalesced bigint, OUT dropped bigint) LANGUAGE C AS '$libdir/queen', 'queen_node_count_hints';
 CREATE FUNCTION queen_node.count_hints(OUT sent bigint, OUT coalesced bigint, OUT dropped bigint)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-	SELECT queen_node.check_right('queen.stat_collector');
+	SELECT queen_node.check_right('queen_internal.stat_collector');
 	SELECT * FROM queen_node.hint_counters()
 $$;
 
@@ -247,16 +247,14 @@ $$;
 CREATE FUNCTION queen_node.summary(OUT buckets bigint, OUT moving bigint, OUT lag bigint, OUT dead bigint, OUT timers bigint)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	-- these are the sums of all tenants, which an admin may not see
-	SELECT queen_node.check_right(CASE WHEN has_type_privilege(session_user, 'queen.own_statistics', 'USAGE') THEN 'queen.stat_collector' ELSE 'queen.stat_queues' END::regproc);
+	SELECT queen_node.check_right(CASE WHEN has_type_privilege(session_user, 'queen.own_statistics', 'USAGE')
+		THEN 'queen_internal.stat_collector' ELSE 'queen_internal.stat_queue_states' END::regproc);
 	SELECT (SELECT count(*) FROM queen_node.buckets), (SELECT count(*) FROM queen_node.departure d, unnest(d.buckets)),
-		coalesce((SELECT sum(g.ready + g.in_flight + g.blocked) FROM queen.stat_groups() g), 0)
+		coalesce((SELECT sum(g.ready + g.in_flight + g.blocked) FROM queen.pg_stat_queen_groups g), 0)
 			+ coalesce(sum(q.messages - q.exhausted - q.expired) FILTER (WHERE q.kind = 'work'), 0),
 		coalesce(sum(q.dead), 0), coalesce(sum(q.timers), 0)
-	FROM queen.stat_queues() q
+	FROM queen.pg_stat_queen_queues q
 $$;
-
-CREATE FUNCTION queen_node.read_version()
-RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$ SELECT extversion FROM pg_extension WHERE extname = 'queen' $$;
 
 -- What does not move with buckets.
 CREATE FUNCTION queen_node.count_leftovers()

@@ -58,23 +58,6 @@ BEGIN
 END
 $$;
 
--- These two serve proxies of version 1.1.
-CREATE FUNCTION queen_node.take_tokens(queue text, partition text, tokens uuid[])
-RETURNS SETOF uuid LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-	SELECT queen_node.check_right('queen.push_batch');
-	SELECT queen_node.commit_durably();
-	INSERT INTO queen_node.forwarded SELECT unnest(tokens), queen.bucket(queue, partition) ON CONFLICT DO NOTHING RETURNING token
-$$;
-
-CREATE FUNCTION queen_node.push_once(queue text, partition text, tokens uuid[], messages jsonb[], headers jsonb[])
-RETURNS bigint LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	SELECT count(*) FROM (
-		SELECT jsonb_agg(m.message ORDER BY m.n) AS messages, jsonb_agg(m.header ORDER BY m.n) AS headers
-		FROM unnest(tokens, messages, headers) WITH ORDINALITY m (token, message, header, n)
-		JOIN queen_node.take_tokens(queue, partition, tokens) t (token) USING (token)) b,
-		queen.push_batch(queue, coalesce(b.messages, '[]'), partition, b.headers)
-$$;
-
 CREATE FUNCTION queen_node.forget_tokens(tokens uuid[])
 RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	DELETE FROM queen_node.forwarded WHERE token = ANY (tokens)

@@ -48,9 +48,7 @@ BEGIN
 		END IF;
 		PERFORM queen_node.insert_row(rule);
 	END LOOP;
-	IF to_regclass('queen.cron_runs') IS NOT NULL THEN
-		INSERT INTO queen.cron_runs SELECT * FROM queen_node.unpack(parcel, NULL::queen.cron_runs) ON CONFLICT DO NOTHING;
-	END IF;
+	INSERT INTO queen.cron_runs SELECT * FROM queen_node.unpack(parcel, NULL::queen.cron_runs) ON CONFLICT DO NOTHING;
 	FOR timer IN SELECT * FROM queen_node.unpack(parcel, NULL::queen.log_timers) LOOP
 		IF starts_with(timer.timer_key, chr(1)) THEN
 			-- an occurrence goes with its rule
@@ -204,13 +202,11 @@ BEGIN
 	-- these wait for timers that are firing, whose messages are then among the segments
 	WITH gone AS (DELETE FROM queen.log_timer_rules r WHERE queen.bucket(r.queue, r.partition) = ANY (moving) RETURNING queen_node.pack(r) AS item)
 	SELECT array_agg(item) INTO parcel FROM gone;
-	IF to_regclass('queen.cron_runs') IS NOT NULL THEN
-		WITH gone AS (
-			DELETE FROM queen.cron_runs c
-			WHERE NOT EXISTS (SELECT FROM queen.log_timer_rules r WHERE (r.tenant, r.queue, r.timer_key) = (c.tenant, c.queue, c.timer_key))
-			RETURNING queen_node.pack(c) AS item)
-		SELECT parcel || array_agg(item) INTO parcel FROM gone;
-	END IF;
+	WITH gone AS (
+		DELETE FROM queen.cron_runs c
+		WHERE NOT EXISTS (SELECT FROM queen.log_timer_rules r WHERE (r.tenant, r.queue, r.timer_key) = (c.tenant, c.queue, c.timer_key))
+		RETURNING queen_node.pack(c) AS item)
+	SELECT parcel || array_agg(item) INTO parcel FROM gone;
 	WITH gone AS (DELETE FROM queen.log_timers t WHERE queen.bucket(t.queue, t.partition) = ANY (moving) RETURNING tenant, queue, message_id, queen_node.pack(t) AS item),
 	-- now, since the cleanup deletes the steps of a job that is not there
 	signals AS (
@@ -260,7 +256,7 @@ BEGIN
 END
 $$;
 
--- An interrupted move can outlast the update to version 1.3, which adds two last columns to timers.
+-- The timers that an interrupted move has stored under version 1.2 or before lack the last two columns.
 CREATE FUNCTION queen_node.update_timers(parcel text[])
 RETURNS text[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN

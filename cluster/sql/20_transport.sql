@@ -4,7 +4,7 @@
 --   queen_proxy.send_NAME     in PL/Proxy
 --   queen_proxy.NAME          (node, arguments [, epoch]): returns rows of queen_proxy.NAME_row, or raises the node's error
 --
--- The last is src/node_call.cpp. It sends the frequent calls through send_packed or send_for_value instead, if the node has version 1.2.
+-- The last is src/node_call.cpp. It sends the frequent calls through send_packed or send_for_value, so those lack the first two.
 --
 -- The generated functions of queen_proxy run under the search_path that their callers have pinned. 90_rights.sql drops the generators.
 
@@ -16,10 +16,9 @@ $$;
 CREATE FUNCTION queen_proxy.send_for_value(node integer, request text) RETURNS text LANGUAGE plproxy AS $$
 	CLUSTER 'queen_cluster'; RUN ON node; SELECT queen_node.serve_value(request);
 $$;
-CREATE FUNCTION queen_proxy.send_version(node integer) RETURNS boolean LANGUAGE plproxy AS $$
-	CLUSTER 'queen_cluster'; RUN ON node; SELECT pg_catalog.to_regproc('queen_node.serve') IS NOT NULL;
+CREATE FUNCTION queen_proxy.send_version(node integer) RETURNS text LANGUAGE plproxy AS $$
+	CLUSTER 'queen_cluster'; RUN ON node; SELECT pg_catalog.min(extversion) FROM pg_catalog.pg_extension WHERE extname = 'queen_cluster';
 $$;
-CREATE FUNCTION queen_proxy.is_updated(node integer) RETURNS boolean LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_is_updated';
 CREATE FUNCTION queen_proxy.connect(node integer, only_detour boolean) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_cluster_connect';
 CREATE FUNCTION queen_proxy.failure_reason(node integer) RETURNS text LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_failure_reason';
 
@@ -81,6 +80,8 @@ LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 	WHERE p.oid = routine
 $$;
 
+CREATE FUNCTION queen_proxy.is_packed(name text) RETURNS boolean LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_cluster_is_packed';
+
 -- source: what the node selects from, with the arguments as $1, $2, .... A call that changes nothing is repeated after a
 -- broken connection, and allowed in a read-only transaction.
 CREATE FUNCTION queen_proxy.install_call(name text, arguments oidvector, source text, names text[], types regtype[], of_tenant boolean, changes boolean)
@@ -99,6 +100,13 @@ BEGIN
 	-- an update runs this again
 	IF to_regtype(format('queen_proxy.%s_row', name)) IS NULL THEN
 		EXECUTE format('CREATE TYPE queen_proxy.%s_row AS (node integer, %s)', name, columns.named);
+	END IF;
+	EXECUTE format($create$
+		CREATE OR REPLACE FUNCTION queen_proxy.%1$s(node integer, %2$s epoch bigint DEFAULT NULL) RETURNS SETOF queen_proxy.%1$s_row
+		LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_%3$s%4$s' $create$,
+		name, inputs, CASE WHEN changes THEN 'change' ELSE 'ask' END, CASE WHEN of_tenant THEN '_for_tenant' END);
+	IF queen_proxy.is_packed(name) THEN
+		RETURN;
 	END IF;
 	-- a pooler drops the connection's jit=off, and the estimates for tables of one row are high enough to compile each call
 	EXECUTE format($create$
@@ -121,10 +129,6 @@ BEGIN
 		CREATE OR REPLACE FUNCTION queen_proxy.send_%s LANGUAGE plproxy AS $$
 			CLUSTER 'queen_cluster'; RUN ON node; TARGET queen_node.call_%s;
 		$$ $create$, signature, name);
-	EXECUTE format($create$
-		CREATE OR REPLACE FUNCTION queen_proxy.%1$s(node integer, %2$s epoch bigint DEFAULT NULL) RETURNS SETOF queen_proxy.%1$s_row
-		LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_%3$s%4$s' $create$,
-		name, inputs, CASE WHEN changes THEN 'change' ELSE 'ask' END, CASE WHEN of_tenant THEN '_for_tenant' END);
 END
 $install$;
 
@@ -191,15 +195,15 @@ $install$;
 
 -- The calls of the outbox can be repeated, and their caller writes anyway.
 SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, of_tenant, changes) FROM (VALUES
-	(true, false, '{has_work, which_have_work, watch, read_group, push_once, accept_outbox}'::text[]),
+	(true, false, '{has_work, which_have_work, watch, read_group, accept_outbox}'::text[]),
 	(true, true, '{confirm_group, settle_kind}'),
 	(false, false, '{read_map, read_standing, read_arrivals, set_application, forget_tokens, summary, count_leftovers, read_departure, undecided_arrivals,
-		read_version, count_hints}'),
+		count_hints}'),
 	(false, true, '{join_cluster, leave_cluster, change_peers, inherit_buckets, admit, note_epochs, advance_epoch, repair, delete_copies,
 		begin_departure, touch_departure, set_state, settle_segments, send_segments, count_leases, seal, send_state, end_departure,
 		withdraw_departure, touch_arrival, receive_segments, receive_state, settle_arrival}')
 ) c (of_tenant, changes, names), unnest(names) name;
-SELECT queen_proxy.install_function('queen.change_rights', false, true), queen_proxy.install_function('queen.list_grants', false, false);
+SELECT queen_proxy.install_function('queen_internal.change_rights', false, true), queen_proxy.install_function('queen.list_grants', false, false);
 SELECT queen_proxy.install_broadcast('queen_node.read_group', false, true), queen_proxy.install_broadcast('queen_node.confirm_group', true, true);
 SELECT queen_proxy.install_broadcast('queen_node.forget_tokens', true);
 

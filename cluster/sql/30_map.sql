@@ -5,7 +5,7 @@
 --   least_epoch   by node: what the nodes know of its epoch
 --   away_until    by node: it is skipped until then, where another node will do
 --   silent_until  by node: it is not even tried until then; a proxy with a listener relies on that instead
---   of_1_1_until  by node: when its version is asked for again; -1 if it has been updated, -2 after a failure
+--   has_version   by node: 1 if it has this proxy's version, and its connection has not failed since
 --   skipped_in    by node: the time of the last statement that went on without it
 --   logged_at     at index 0: when the forwarder last logged a failure
 --   map_read_at   at index 0; at index 1 too if the map was complete
@@ -13,7 +13,6 @@
 --   streak        by a queue's bucket: how many pops in a row have returned messages
 --   taken_at      by a queue's bucket: the time of the last one
 --   introduced    by node: a hash of the role and the application_name that it was told last
---   work_queue    only in version 1.1
 
 CREATE TABLE queen_proxy.nodes (
 	number          integer     PRIMARY KEY CHECK (number BETWEEN 0 AND 255),
@@ -48,21 +47,6 @@ BEGIN
 END
 $$;
 
--- read_standing for a node of any version. One of 1.1 has null epochs.
-CREATE FUNCTION queen_proxy.standing_of(node integer)
-RETURNS queen_proxy.read_standing_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-	standing queen_proxy.read_standing_row;
-BEGIN
-	IF queen_proxy.is_updated(node) THEN
-		SELECT * INTO standing FROM queen_proxy.read_standing(node);
-	ELSE
-		SELECT * INTO standing.node, standing.cluster, standing.epoch, standing.buckets, standing.frozen FROM queen_proxy.read_map(node);
-	END IF;
-	RETURN standing;
-END
-$$;
-
 -- Returns why the map is incomplete, for raise_failure, or null.
 CREATE FUNCTION queen_proxy.refresh_map(skip_away boolean)
 RETURNS text[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -85,7 +69,7 @@ BEGIN
 				IF skip_away AND queen_proxy.is_away(n) THEN
 					failure := ARRAY['08001', format('node %s is away', n), queen_proxy.failure_reason(n)];
 				ELSE
-					maps := maps || queen_proxy.standing_of(n);
+					maps := maps || ARRAY(SELECT s FROM queen_proxy.read_standing(n) s);
 				END IF;
 			EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR insufficient_privilege THEN
 				GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
@@ -102,7 +86,7 @@ BEGIN
 			maps := ARRAY(SELECT m FROM unnest(maps) m WHERE m.node <> known.node);
 			BEGIN
 				PERFORM queen_proxy.read_map(known.node);
-				maps := maps || queen_proxy.standing_of(known.node);
+				maps := maps || ARRAY(SELECT s FROM queen_proxy.read_standing(known.node) s);
 			EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
 				GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
 				failure := ARRAY[SQLSTATE, SQLERRM, detail, hint];

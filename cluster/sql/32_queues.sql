@@ -13,7 +13,7 @@ BEGIN
 	FOR pass IN 1 .. 2 LOOP
 		FOREACH n IN ARRAY lacking LOOP
 			BEGIN
-				CONTINUE WHEN queen_proxy.is_away(n) OR NOT queen_proxy.is_updated(n);
+				CONTINUE WHEN queen_proxy.is_away(n);
 				answer := (SELECT result FROM queen_proxy.settle_kind(n, queue, CASE pass WHEN 2 THEN coalesce(settled, kind) END, routine));
 				settled := coalesce(settled, answer);
 				CONTINUE WHEN answer IS NULL;
@@ -34,7 +34,7 @@ RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	known record;
 BEGIN
-	SELECT min(q.kind) AS kind, array_agg(q.node) AS nodes INTO known FROM queen_proxy.all_list_queues() q WHERE q.queue = name;
+	SELECT min(q.kind) AS kind, array_agg(q.node) AS nodes INTO known FROM queen_proxy.all_describe_queues(name) q WHERE q.queue = name;
 	PERFORM queen_proxy.create_queue(n, name, known.kind, '{}') FROM unnest(queen_proxy.reachable_nodes()) n WHERE n <> ALL (known.nodes);
 END
 $$;

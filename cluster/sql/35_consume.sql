@@ -60,11 +60,7 @@ DECLARE
 	mark bigint := hashtextextended(current_user || '/' || name, queen_proxy.milliseconds(clock_timestamp()) / 60000);
 BEGIN
 	IF coalesce(queen_proxy.recall('introduced', node) <> mark, name <> '') THEN
-		BEGIN
-			PERFORM queen_proxy.set_application(node, coalesce(nullif(name, ''), 'queen_cluster'));
-		EXCEPTION WHEN undefined_function THEN
-			RAISE DEBUG 'node % has not been updated yet', node;
-		END;
+		PERFORM queen_proxy.set_application(node, coalesce(nullif(name, ''), 'queen_cluster'));
 		PERFORM queen_proxy.remember('introduced', node, mark);
 	END IF;
 	RETURN node;

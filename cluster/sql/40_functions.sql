@@ -40,11 +40,11 @@ DECLARE
 	-- the oldest max_rows letters are those that search_dead lists first; without a criterion, the nodes raise the error
 	oldest_dead CONSTANT text := $$
 		SELECT coalesce(sum(result), 0)::bigint FROM (
-			SELECT result FROM %2$s WHERE max_rows IS NULL OR num_nonnulls($2, $3, $4, $5, $6, $7, $8, $9, $11, $12) = 0
+			SELECT result FROM %2$s WHERE max_rows IS NULL OR num_nonnulls($2, $3, $4, $5, $6, $7, $8, $9, $11, $12, dead_ids) = 0
 			UNION ALL
 			SELECT result FROM (
 				SELECT (dead_id & 255)::integer AS node, count(*)::integer AS share
-				FROM queen_cluster.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, NULL, max_rows, 2147483647) WHERE max_rows IS NOT NULL
+				FROM queen_cluster.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, NULL, max_rows, 2147483647, dead_ids) WHERE max_rows IS NOT NULL
 				GROUP BY 1) s,
 				queen_proxy.%3$s(s.node, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, s.share, $$;
 	verdict CONSTANT text := $$
@@ -52,7 +52,7 @@ DECLARE
 		WHERE CASE result WHEN 'absent' THEN NOT queen_proxy.check_none_left_out() ELSE true END$$;
 	-- Without a node, these could only return a wrong number, or leave the nodes with different queues or positions.
 	need_all CONSTANT text[] := '{create_queue, configure, configure_key, drop_queue, purge_queue, drop_handler, unsubscribe, seek, seek_to_time, seek_to_end,
-		retry_blocked, cancel_prefix, cancel_jobs, purge_dead, delete_dead, count_timers, count_jobs, count_messages, next_timer, verify}';
+		retry_blocked, cancel_prefix, cancel_jobs, delete_dead, count_timers, count_jobs, next_timer, verify}';
 	spread_queue CONSTANT text := 'SELECT queen_proxy.spread_queue($1); ';
 	f record;
 	arguments text;
@@ -65,9 +65,9 @@ BEGIN
 		FROM queen.list_rights() l JOIN pg_proc p ON p.proname = l.routine AND p.pronamespace = 'queen'::regnamespace
 		CROSS JOIN queen_proxy.install_columns(p.oid) c
 		LEFT JOIN (VALUES
-			('{push, push_batch, push_bytes, schedule, schedule_bytes, schedule_cron, declare_cron, peek, skip}'::text[], 'key', NULL),
+			('{push, push_batch, push_bytes, schedule, schedule_bytes, declare_cron, peek, skip}'::text[], 'key', NULL),
 			('{ack, nack, extend, release}', 'token', 'lease'),
-			('{acknowledge, change_visibility, reject, requeue, complete, retry, postpone, fail, save_step, await_step, load_steps}', 'token', 'receipt'),
+			('{change_visibility, requeue, complete, retry, postpone, fail, save_step, await_step, load_steps}', 'token', 'receipt'),
 			('{enqueue, enqueue_bytes}', 'spread', 'CASE WHEN (delay > ''0'') IS NOT TRUE AND num_nonnulls(deliver_at, key, dedup_key, headers -> ''queen_key'') = 0
 				THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
 			('{enqueue_batch}', 'spread', 'CASE WHEN num_nonnulls(key, keys, dedup_keys) = 0 THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
@@ -89,7 +89,7 @@ BEGIN
 			('{extend_all}', 'split', $$
 				SELECT ARRAY(SELECT held FROM queen_proxy.each_extend_all($1, $2) r, unnest(r.result) held
 					ORDER BY array_position($1, held))$$),
-			('{acknowledge_batch, requeue_batch, complete_batch}', 'split', $$
+			('{requeue_batch, complete_batch}', 'split', $$
 				-- a node raises the error for arrays that do not match
 				SELECT FROM queen_proxy.%1$s((queen_proxy.node_numbers())[1], %2$s) WHERE (cardinality($1) = cardinality($2)) IS NOT TRUE OR cardinality($1) <> cardinality($%3$s);
 				SELECT r.result FROM queen_proxy.each_%1$s(%2$s) WITH ORDINALITY r JOIN (
@@ -112,9 +112,9 @@ BEGIN
 				SELECT result FROM (SELECT result FROM %2$s ORDER BY result = 'absent' LIMIT 1) v
 				WHERE CASE result WHEN 'absent' THEN NOT queen_proxy.check_none_left_out() ELSE true END$$),
 			('{list_cron_runs}', 'read', all_rows || ' ORDER BY r.due_at DESC LIMIT greatest(max_rows, 1)'),
-			('{cancel_prefix, cancel_jobs, purge_dead, redrive, retry_blocked}', 'change', total),
-			('{delete_dead}', 'change', oldest_dead || $$queen_proxy.recall('epoch', s.node))) r$$),
-			('{retry_dead}', 'change', oldest_dead || $$to_group_only, delay, queen_proxy.recall('epoch', s.node))) r$$),
+			('{cancel_prefix, cancel_jobs, retry_blocked}', 'change', total),
+			('{delete_dead}', 'change', oldest_dead || $$dead_ids, queen_proxy.recall('epoch', s.node))) r$$),
+			('{retry_dead}', 'change', oldest_dead || $$to_group_only, delay, dead_ids, queen_proxy.recall('epoch', s.node))) r$$),
 			('{cancel, unschedule_cron}', 'change', verdict),
 			-- a repeated seek counts the same partitions again
 			('{seek, seek_to_time, seek_to_end, count_timers}', 'read', total),
@@ -128,10 +128,9 @@ BEGIN
 			('{list_blocked}', 'read', all_rows || ' ORDER BY r.partition COLLATE "C" LIMIT greatest(max_rows, 1)'),
 			('{list_limit_stats}', 'read', all_rows || ' ORDER BY r.key IS NOT NULL, r.at_limit IS NULL, node LIMIT greatest(max_rows, 1)'),
 			('{status, list_problems, list_queue_stats, sum_queue_stats}', 'read', 'SELECT * FROM queen_proxy.merge_%3$s(%4$s)'),
-			('{list_timers, list_crons, list_cron_rules}', 'list', 'timer_key COLLATE "C"'),
+			('{list_timers, list_cron_rules}', 'list', 'timer_key COLLATE "C"'),
 			('{deleted_until}', 'read', 'SELECT max(result) FROM %2$s'),
 			('{next_timer}', 'read', 'SELECT min(result) FROM %2$s'),
-			('{list_dead}', 'list', 'dead_id, node'),
 			('{search_dead}', 'page', 'r.dead_at'),
 			('{list_messages}', 'page', $$CASE order_by WHEN 'newest' THEN r.enqueued_at END DESC, CASE order_by WHEN 'oldest' THEN r.enqueued_at END$$),
 			('{list_jobs}', 'page', $$
@@ -196,16 +195,10 @@ BEGIN
 					coalesce(sum(wait_mean * completed) / nullif(sum(completed) FILTER (WHERE wait_mean >= 0), 0), max(wait_mean)),
 					sum(run_mean * completed) / nullif(sum(completed) FILTER (WHERE run_mean >= 0), 0), max(run_max)
 				FROM queen_proxy.all_stat_history($1, $2, $3, $4, coalesce(until, clock_timestamp()), $6, $7) GROUP BY 1 ORDER BY 1$$),
-			('{list_queues}', 'read', $$
-				SELECT queue, kind, sum(partitions)::bigint, (array_agg(options ORDER BY created_at))[1], min(created_at)
-				FROM %2$s GROUP BY queue, kind ORDER BY queue COLLATE "C"$$),
 			('{list_groups}', 'read', $$
 				SELECT consumer_group, min(start_at), bool_or(paused), min(created_at), max(active_at), sum(partitions)::bigint, sum(lag)::bigint,
 					sum(leased)::bigint, sum(blocked)::bigint, min(oldest_at)
 				FROM %2$s GROUP BY consumer_group ORDER BY consumer_group COLLATE "C"$$),
-			('{count_messages}', 'read', $$
-				SELECT priority, sum(ready)::bigint, sum(in_flight)::bigint, sum(exhausted)::bigint, sum(expired)::bigint, min(oldest_at)
-				FROM %2$s GROUP BY priority ORDER BY array_position('{high, medium, low}', priority)$$),
 			('{has_right}', 'read', 'SELECT bool_and(result) FROM %2$s'),
 			('{idempotency_key, step_key, job_type, job_arguments, error_cause}', 'local', NULL),
 			('{export_queue}', 'refuse', 'Call queen.export_queue() on each node, while no buckets are moving.'),
@@ -222,16 +215,14 @@ BEGIN
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES
-			('pop', 'queen.pop($1, queen_node.confirmed_group($1, $2), $3, $4, $5, $6, $7)'),
-			('pop_many', 'queen.pop_many($1, queen_node.confirmed_group($1, $2), $3, $4, $5, $6, $7)'),
 			('subscribe', 'queen_node.subscribe($1, $2, $3, $4)'),
-			('dequeue', 'queen.dequeue($1, $2, $3)'),
-			('dequeue_any', 'queen.dequeue_any($1, $2, $3, in_order => $5)'),
-			('dequeue_many', 'queen.dequeue_many($1, $2, $3)'),
 			('list_jobs', 'queen.list_jobs($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node), $14, $15)'),
 			('list_messages', 'queen.list_messages($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, queen_node.own_position($12, node), $13)'),
 			('follow', 'queen.follow($1, $2, $3, $4, $5, $6, queen_node.follower_position($7, node), $8, $9)'),
-			('search_dead', 'queen.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node), $14 + ($14 = 100)::integer, $15)'),
+			('search_dead', 'queen.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node), $14 + ($14 = 100)::integer, $15,
+				queen_node.own_dead_ids($16, node))'),
+			('retry_dead', 'queen.retry_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, queen_node.own_dead_ids($16, node))'),
+			('delete_dead', 'queen.delete_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, queen_node.own_dead_ids($14, node))'),
 			-- all causes, since one that is rare here may be frequent elsewhere; a node without a position has finished counting
 			('list_dead_causes', '(SELECT c.* FROM queen_node.own_position($13, node) own,
 				queen.list_dead_causes($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, own, CASE WHEN $14 > 0 THEN 2147483647 ELSE $14 END, $15) c
@@ -239,10 +230,7 @@ BEGIN
 			('list_job_causes', $$(SELECT c.* FROM queen_node.own_position($5 ->> 'after', node) own,
 				queen.list_job_causes($1, $2, $3, CASE WHEN $4 > 0 THEN 2147483647 ELSE $4 END,
 					CASE WHEN $5 ->> 'after' IS NULL THEN $5 ELSE $5 || jsonb_build_object('after', own) END) c
-				WHERE $5 ->> 'after' IS NULL OR own IS NOT NULL)$$),
-			('list_dead', 'queen.list_dead($1, $2, nullif(($3 - node) >> 8, -1), $4)'),
-			('purge_dead', 'queen.purge_dead($1, $2, queen_node.own_dead_ids($3, node), $4)'),
-			('redrive', 'queen.redrive($1, $2, queen_node.own_dead_ids($3, node), $4, $5)')
+				WHERE $5 ->> 'after' IS NULL OR own IS NOT NULL)$$)
 		) s (name, source) ON s.name = l.routine
 		WHERE (l.right_of <> 'owner' OR r.route IS NOT NULL) AND r.route IS DISTINCT FROM 'none'
 	LOOP

@@ -20,7 +20,7 @@ RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET client_m
 BEGIN
 	PERFORM queen_node.declare_handler(queue, handler, consumer_group, options, path);
 	consumer_group := coalesce(consumer_group, (
-		SELECT h.consumer_group FROM queen.stat_handlers() h
+		SELECT h.consumer_group FROM queen.pg_stat_queen_handlers h
 		WHERE h.tenant = coalesce(nullif(current_setting('queen.tenant'), ''), repeat('0', 32))::uuid AND h.queue = $1 AND h.consumer_group = 'default'));
 	RAISE EXCEPTION 'undo';
 EXCEPTION WHEN raise_exception THEN
@@ -75,7 +75,7 @@ BEGIN
 		RAISE WARNING 'a handler cannot run on node %: %', node, reason USING ERRCODE = 'object_not_in_prerequisite_state',
 			DETAIL = 'Its messages on that node wait.', HINT = 'queen_cluster.list_problems() says what to do.';
 	END LOOP;
-EXCEPTION WHEN insufficient_privilege OR undefined_function THEN
+EXCEPTION WHEN insufficient_privilege THEN
 	RAISE DEBUG 'the handlers are not checked: %', SQLERRM;
 END
 $$;
@@ -92,7 +92,7 @@ BEGIN
 			SELECT h.tenant, h.queue, h.consumer_group, jsonb_object_agg(n, format('%s as role "%s"', h.handler, h.role_name)) AS by_node
 			FROM unnest(nodes) n, queen_proxy.pg_stat_queen_handlers(n) h
 			GROUP BY 1, 2, 3 HAVING count(*) < cardinality(nodes) OR count(DISTINCT (h.handler, h.role_name)) > 1) d;
-EXCEPTION WHEN insufficient_privilege OR undefined_function OR object_not_in_prerequisite_state OR connection_exception THEN
+EXCEPTION WHEN insufficient_privilege OR object_not_in_prerequisite_state OR connection_exception THEN
 	RAISE DEBUG 'the handlers are not compared: %', SQLERRM;
 END
 $$;

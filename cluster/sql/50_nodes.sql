@@ -108,25 +108,7 @@ RETURNS queen_proxy.read_standing_row LANGUAGE plpgsql SET search_path = pg_cata
 BEGIN
 	PERFORM queen_proxy.set_connection(number, connection);
 	PERFORM queen_proxy.fit_options(number);
-	RETURN queen_proxy.standing_of(number);
-END
-$$;
-
--- For update scripts. Before version 1.3, a connection's options replaced queen's, which a pooler may refuse.
-CREATE FUNCTION queen_proxy.update_connections()
-RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-	n integer;
-BEGIN
-	PERFORM queen_proxy.update_server();
-	FOR n IN SELECT number FROM queen_proxy.nodes WHERE queen_proxy.keywords(connection) ->> 'options' <> '' LOOP
-		BEGIN
-			PERFORM queen_proxy.fit_options(n);
-		EXCEPTION WHEN connection_exception THEN
-			RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = queen_proxy.with_reason('Its options were not tried.', SQLSTATE),
-				HINT = 'If it is behind a pooler, call queen_cluster.add_node() for it again.';
-		END;
-	END LOOP;
+	RETURN (SELECT s FROM queen_proxy.read_standing(number) s);
 END
 $$;
 
@@ -150,7 +132,7 @@ BEGIN
 
 	FOREACH n IN ARRAY array_remove(known, number) LOOP
 		BEGIN
-			peer := queen_proxy.standing_of(n);
+			SELECT * INTO peer FROM queen_proxy.read_standing(n);
 			cluster_id := peer.cluster;
 			EXIT WHEN cluster_id IS NOT NULL;
 		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
@@ -164,13 +146,13 @@ BEGIN
 	PERFORM queen_proxy.join_cluster(number, cluster_id, getdatabaseencoding());
 	IF standing.cluster IS NULL THEN
 		-- an earlier node has had this number
-		IF peer.epochs ? number::text AND queen_proxy.is_updated(number) THEN
+		IF peer.epochs ? number::text THEN
 			PERFORM queen_proxy.repair(number, (peer.epochs -> number::text)::bigint, '{}', '{}', false);
 		END IF;
 	ELSIF (queen_proxy.refresh_map(true))[2] LIKE '% more than one node' AND standing.buckets <> '{}' THEN
 		RAISE EXCEPTION 'node % claims buckets that belong to other nodes', number USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'If it was restored from an old backup, call queen_cluster.repair_node(). If it was given up, it can join again with a new database.';
-	ELSIF standing.epochs IS NOT NULL AND (standing.is_promoted OR previous <> queen_proxy.connection_of(number)) THEN
+	ELSIF standing.is_promoted OR previous <> queen_proxy.connection_of(number) THEN
 		IF queen_proxy.has_witness(number, standings) THEN
 			PERFORM queen_proxy.advance_epoch(number);
 			PERFORM queen_proxy.fence_other_copies(number, previous);
@@ -207,7 +189,7 @@ BEGIN
 	IF leftovers > 0 THEN
 		RAISE EXCEPTION 'node % still has % messages or dead letters of work queues', node, leftovers USING ERRCODE = 'object_in_use',
 			DETAIL = 'Its buckets have moved, and it gets no new messages.',
-			HINT = 'Let the workers finish, signal or cancel the waiting jobs, redrive or purge the dead letters, and call queen_cluster.remove_node() again.';
+			HINT = 'Let the workers finish, signal or cancel the waiting jobs, retry or delete the dead letters, and call queen_cluster.remove_node() again.';
 	ELSIF force IS NOT TRUE THEN
 		PERFORM queen_proxy.leave_cluster(node);
 		PERFORM FROM unnest(queen_proxy.node_numbers()) n, queen_proxy.change_peers(n, '{}', ARRAY[forget_node.node]);

@@ -9,7 +9,7 @@ DECLARE
 BEGIN
 	FOREACH n IN ARRAY nodes LOOP
 		BEGIN
-			RETURN NEXT queen_proxy.standing_of(n);
+			RETURN QUERY SELECT * FROM queen_proxy.read_standing(n);
 		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR invalid_schema_name THEN
 			RAISE DEBUG 'node % does not answer: %', n, SQLERRM;
 		END;
@@ -108,12 +108,12 @@ BEGIN
 	previous := queen_proxy.connection_of(number);
 	PERFORM queen_proxy.connect_node(number, connection) WHERE connection IS NOT NULL;
 	-- raises for a node that is away, which may own any bucket
-	PERFORM queen_proxy.standing_of(n) FROM unnest(nodes) n;
+	PERFORM queen_proxy.read_standing(n) FROM unnest(nodes) n;
 	standings := queen_proxy.share_epochs(nodes);
 	own := (SELECT s FROM unnest(standings) s WHERE s.node = number);
 	IF (SELECT count(*) FROM unnest(standings) s WHERE s.cluster = own.cluster) < cardinality(nodes) THEN
-		RAISE EXCEPTION 'cannot repair node % unless all nodes are in this cluster and have been updated', number
-			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Check the connection, and update queen and queen_cluster on all nodes.';
+		RAISE EXCEPTION 'cannot repair node % unless all nodes are in this cluster', number
+			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Check their connections.';
 	END IF;
 	current_nodes := ARRAY(SELECT s.node FROM unnest(standings) s WHERE s.node <> number AND queen_proxy.is_current(s));
 	PERFORM queen_proxy.check_peers(current_nodes, nodes);
@@ -125,7 +125,7 @@ BEGIN
 		WHERE s.node <> number AND (s.node = ANY (current_nodes) OR theirs.arrived_at > ours.arrived_at)
 			AND NOT (s.target IS NOT DISTINCT FROM number AND bucket = ANY (s.leaving) AND ours.arrived_at > theirs.arrived_at)
 		GROUP BY 1) b;
-	-- a move by a proxy of version 1.1 may have left no epochs, but only buckets with two owners or none
+	-- a backup that version 1.1 has stored has no epochs to tell it by, but only buckets with two owners or none
 	IF queen_proxy.is_current(own) AND (cardinality(current_nodes) + 1 < cardinality(nodes) OR queen_proxy.refresh_map(false) IS NULL) THEN
 		RAISE EXCEPTION 'node % is not out of date', number USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'queen_cluster.list_nodes() shows the state of all nodes, and add_node() changes a connection.';

@@ -65,15 +65,6 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION queen_proxy.version_of(node integer)
-RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-	RETURN (SELECT result FROM queen_proxy.read_version(version_of.node));
-EXCEPTION WHEN undefined_function THEN
-	RETURN '1.2 or older';
-END
-$$;
-
 CREATE FUNCTION queen_proxy.move_buckets(source integer, target integer, buckets integer[], patience interval)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -81,11 +72,6 @@ DECLARE
 	deadline timestamptz;
 	may_have_arrived boolean := false;
 BEGIN
-	-- rows travel with all their columns
-	IF queen_proxy.version_of(source) <> queen_proxy.version_of(target) THEN
-		RAISE EXCEPTION 'cannot move buckets from node % to node %, which has another version', source, target
-			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Update queen and queen_cluster on all nodes.';
-	END IF;
 	PERFORM queen_proxy.begin_departure(source, move, target, buckets);
 	-- so that the move can be ended even if the source is lost
 	PERFORM queen_proxy.touch_arrival(target, move, '{}');
@@ -151,9 +137,6 @@ BEGIN
 	ELSIF staying = 0 THEN
 		RAISE EXCEPTION 'cannot remove the last node' USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'It becomes a single server again with DROP EXTENSION queen_cluster.';
-	ELSIF NOT (SELECT bool_and(queen_proxy.is_updated(n)) FROM unnest(nodes) n) THEN
-		RAISE EXCEPTION 'cannot move buckets while a node has an older version' USING ERRCODE = 'object_not_in_prerequisite_state',
-			HINT = 'Update queen and queen_cluster on all nodes.';
 	END IF;
 	undecided := ARRAY(SELECT a FROM unnest(nodes) n, queen_proxy.undecided_arrivals(n) a);
 	-- another session's move either ends, or turns out to be abandoned

@@ -81,7 +81,7 @@ BEGIN
 	survivors := ARRAY(SELECT unnest(survivors) EXCEPT SELECT unnest(outdated));
 	PERFORM queen_proxy.check_known(n) FROM queen_proxy.check_peers(survivors, numbers || outdated) peers, unnest(numbers) n WHERE n <> ALL (peers);
 	-- should one come back, it is out of date
-	PERFORM FROM (SELECT s.* FROM unnest(survivors) n, queen_proxy.standing_of(n) s WHERE s.epochs IS NOT NULL OFFSET 0) s,
+	PERFORM FROM (SELECT s.* FROM unnest(survivors) n, queen_proxy.read_standing(n) s WHERE s.epochs IS NOT NULL OFFSET 0) s,
 		queen_proxy.note_epochs(s.node, s.cluster, (SELECT jsonb_object_agg(n, queen_node.far_beyond((s.epochs -> n::text)::bigint)) FROM unnest(numbers) n));
 
 	-- what was on its way to a lost node stays where it is, and nothing arrives from one any more

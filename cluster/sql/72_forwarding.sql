@@ -49,22 +49,8 @@ BEGIN
 END
 $$;
 
--- Pushes messages of one partition and role to a node of version 1.1. The SET clauses restore role and tenant.
-CREATE FUNCTION queen_proxy.forward_batch(role name, tenant uuid, queue text, partition text, tokens uuid[], messages jsonb[], headers jsonb[])
-RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET role = 'none' SET queen.tenant = '' SET queen.traceparent = '' AS $$
-DECLARE
-	node integer := queen_proxy.recall('owner', queen_cluster.bucket(queue, partition));
-BEGIN
-	IF node IS NULL OR queen_proxy.is_away(node) THEN
-		RAISE EXCEPTION 'the node of partition "%" cannot be reached', partition USING ERRCODE = 'sqlclient_unable_to_establish_sqlconnection';
-	END IF;
-	PERFORM set_config('queen.tenant', tenant::text, true);
-	PERFORM set_config('role', role, true);
-	PERFORM queen_proxy.push_once(node, queue, partition, tokens, messages, headers);
-END
-$$;
-
 -- Sends rows of one queue, kind and role, and deletes them. Returns their tokens. patience is the node's lock_timeout.
+-- The SET clauses restore role and tenant.
 CREATE FUNCTION queen_proxy.send_batch(node integer, ids bigint[], patience text)
 RETURNS uuid[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET role = 'none' SET queen.tenant = '' SET queen.traceparent = '' AS $$
 DECLARE
@@ -76,13 +62,6 @@ BEGIN
 	INTO b FROM gone GROUP BY 1, 2, 3;
 	IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = b.role) THEN
 		RAISE EXCEPTION 'role "%" does not exist', b.role USING ERRCODE = 'invalid_authorization_specification';
-	ELSIF NOT queen_proxy.is_updated(node) THEN
-		IF b.jobs[1] IS NOT NULL THEN
-			RAISE EXCEPTION 'node % takes no jobs from an outbox until it is updated', node USING ERRCODE = 'undefined_function';
-		END IF;
-		PERFORM queen_proxy.forward_batch(b.role, b.tenant, b.queue, p, array_agg(t ORDER BY n), array_agg(m ORDER BY n), array_agg(h ORDER BY n))
-		FROM unnest(b.partitions, b.tokens, b.messages, b.headers) WITH ORDINALITY u (p, t, m, h, n) GROUP BY p;
-		RETURN b.tokens;
 	END IF;
 	PERFORM set_config('queen.tenant', b.tenant::text, true);
 	PERFORM set_config('role', b.role, true);

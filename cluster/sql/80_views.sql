@@ -41,7 +41,7 @@ BEGIN
 		SELECT queen_proxy.hints_received(node), NULL, NULL, NULL INTO received, sent, coalesced, dropped;
 		BEGIN
 			SELECT c.sent, c.coalesced, c.dropped INTO sent, coalesced, dropped FROM queen_proxy.count_hints(list_hints.node) c;
-		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR undefined_function OR insufficient_privilege THEN
+		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR insufficient_privilege THEN
 			RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = queen_proxy.with_reason('Its counts are missing.', SQLSTATE);
 		END;
 		RETURN NEXT;
@@ -53,35 +53,9 @@ CREATE VIEW queen_cluster.pg_stat_queen_hints AS SELECT * FROM queen_proxy.list_
 COMMENT ON VIEW queen_cluster.pg_stat_queen_hints IS
 'The hints with which each node announces new messages: sent, coalesced and dropped since the node started, and received since this proxy did.';
 
--- 90_rights.sql drops this generator. fallback is the statement for a node that lacks the call.
-CREATE FUNCTION queen_proxy.install_view_call(name text, view text, names text[], types regtype[], fallback text DEFAULT 'RAISE')
-RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
-BEGIN
-	PERFORM queen_proxy.install_call(name, '', 'queen.' || view, names, types, false, false);
-	EXECUTE format($create$
-		CREATE OR REPLACE FUNCTION queen_proxy.all_%1$s() RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-		DECLARE
-			n integer;
-		BEGIN
-			FOREACH n IN ARRAY queen_proxy.node_numbers(false) LOOP
-				BEGIN
-					RETURN QUERY SELECT * FROM queen_proxy.%1$s(n);
-				EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
-					RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = queen_proxy.with_reason('Its rows are missing.', SQLSTATE);
-				WHEN undefined_function THEN
-					%2$s;
-				END;
-			END LOOP;
-		END
-		$$ $create$, name, fallback);
-END
-$install$;
-
 DO $install$
 DECLARE
 	v record;
-	name text;
-	released integer;
 BEGIN
 	FOR v IN
 		SELECT c.relname AS name, array_agg(a.attname::text ORDER BY a.attnum) AS names,
@@ -90,23 +64,23 @@ BEGIN
 		FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0
 		WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'v' AND starts_with(c.relname, 'pg_stat_queen_') GROUP BY c.relname
 	LOOP
-		-- a call cannot get more columns, so that of version 1.1 stays, for proxies that have not been updated, and the view gets another
-		name := v.name;
-		released := '{"pg_stat_queen_queues": 28, "pg_stat_queen_groups": 19, "pg_stat_queen_limits": 8}'::jsonb -> v.name;
-		IF released IS NOT NULL THEN
-			PERFORM queen_proxy.install_view_call(name, v.name, v.names[:released], v.types[:released]);
-			name := name || '_' || cardinality(v.names);
-		END IF;
-		IF v.name = 'pg_stat_queen_queues' THEN
-			-- so does that of 1.2, which lacks the column waiting
-			PERFORM queen_proxy.install_view_call(v.name || '_36', v.name, v.names[:36], v.types[:36]);
-			PERFORM queen_proxy.install_view_call(name, v.name, v.names, v.types, 'RETURN QUERY SELECT *, NULL::bigint FROM queen_proxy.pg_stat_queen_queues_36(n)');
-		ELSE
-			PERFORM queen_proxy.install_view_call(name, v.name, v.names, v.types);
-		END IF;
+		PERFORM queen_proxy.install_call(v.name, '', 'queen.' || v.name, v.names, v.types, false, false);
 		EXECUTE format($create$
-			CREATE OR REPLACE VIEW queen_cluster.%1$s AS SELECT * FROM queen_proxy.all_%2$s();
-			COMMENT ON VIEW queen_cluster.%1$s IS 'The rows of queen.%1$s of all nodes that can be reached.' $create$, v.name, name);
+			CREATE OR REPLACE FUNCTION queen_proxy.all_%1$s() RETURNS SETOF queen_proxy.%1$s_row LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+			DECLARE
+				n integer;
+			BEGIN
+				FOREACH n IN ARRAY queen_proxy.node_numbers(false) LOOP
+					BEGIN
+						RETURN QUERY SELECT * FROM queen_proxy.%1$s(n);
+					EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
+						RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = queen_proxy.with_reason('Its rows are missing.', SQLSTATE);
+					END;
+				END LOOP;
+			END
+			$$;
+			CREATE OR REPLACE VIEW queen_cluster.%1$s AS SELECT * FROM queen_proxy.all_%1$s();
+			COMMENT ON VIEW queen_cluster.%1$s IS 'The rows of queen.%1$s of all nodes that can be reached.' $create$, v.name);
 	END LOOP;
 END
 $install$;

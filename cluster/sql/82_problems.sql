@@ -64,7 +64,7 @@ BEGIN
 					string_agg(format('Node %s has a %s%s queue.', q.node, CASE WHEN q.paused THEN 'paused ' END, q.kind), ' ' ORDER BY q.node),
 					CASE count(DISTINCT q.kind) WHEN 1 THEN 'Repeat queen_cluster.pause() or resume().' ELSE 'Call queen.drop_queue() on the nodes that have the wrong kind.' END
 				FROM queen_proxy.all_list_queue_stats(NULL, NULL, 'name', false, NULL, 2147483647) q GROUP BY q.queue HAVING count(DISTINCT (q.kind, q.paused)) > 1;
-		EXCEPTION WHEN insufficient_privilege OR undefined_function OR object_not_in_prerequisite_state THEN
+		EXCEPTION WHEN insufficient_privilege OR object_not_in_prerequisite_state THEN
 			RAISE DEBUG 'the queues are not compared: %', SQLERRM;
 		END;
 		RETURN QUERY

@@ -8,8 +8,8 @@ BEGIN
 		WHERE pronamespace = 'queen_cluster'::regnamespace AND proname = ANY ('{
 			push, push_batch, push_bytes, push_many, enqueue, enqueue_bytes, enqueue_batch, enqueue_array, pop, pop_many, dequeue, dequeue_many,
 			ack, ack_all, nack, extend, extend_all, release, release_all,
-			acknowledge, acknowledge_batch, change_visibility, complete, complete_batch, fail, postpone, reject, requeue, requeue_batch, retry,
-			cancel_jobs, delete_dead, erase, list_problems, list_queue_stats, purge_dead, redrive, retry_dead, run_job, seek, seek_to_end, seek_to_time, skip,
+			change_visibility, complete, complete_batch, fail, postpone, requeue, requeue_batch, retry,
+			cancel_jobs, delete_dead, erase, list_problems, list_queue_stats, retry_dead, run_job, seek, seek_to_end, seek_to_time, skip,
 			dismiss_problem, stat_history, stat_job_types, throughput, unsubscribe}')
 	LOOP
 		EXECUTE regexp_replace(pg_get_functiondef(f.oid), 'queen_cluster\.', 'queen_proxy.route_');

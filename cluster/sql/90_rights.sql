@@ -87,11 +87,11 @@ BEGIN
 			UNION ALL
 			SELECT p.oid, 'ROUTINE', p.oid::regprocedure::text, coalesce(p.proacl, acldefault('f', p.proowner)), CASE s.nspname
 				WHEN 'queen_node' THEN p.proname ~ '^call_' OR p.proname = ANY (
-					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids,
+					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, summary, own_dead_ids,
 					which_have_work, set_application, read_position, own_position, follower_position, serve, settle_kind, check_identity, read_standing,
 					serve_value, claim_tokens, accept_outbox, erase, delete_copies, watch, count_hints, declare_handler, try_handler}')
 				ELSE p.proname !~ '^(grant|revoke)_' AND p.proname <> ALL (
-					'{add_node, remove_node, repair_node, give_up_nodes, rebalance, forward_outbox, forward_batch, send_batch,
+					'{add_node, remove_node, repair_node, give_up_nodes, rebalance, forward_outbox, send_batch,
 					listener_connections, change_rights_everywhere, settle_rights, flush_wal, options_of, audit_outbox}') END
 			FROM pg_proc p JOIN schemas s ON s.oid = p.pronamespace)
 		-- a sequence of a column can change its owner only with its table
@@ -134,7 +134,7 @@ END
 $install$;
 
 DROP FUNCTION queen_proxy.install_parameters, queen_proxy.install_columns, queen_proxy.install_call, queen_proxy.install_function, queen_proxy.install_broadcast,
-	queen_proxy.install_view_call;
+	queen_proxy.is_packed;
 SELECT queen_proxy.settle_rights('{}');
 
 GRANT USAGE ON SCHEMA queen_cluster, queen_proxy, queen_node TO pg_monitor;

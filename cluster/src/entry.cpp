@@ -66,7 +66,7 @@ likely_owner_of(int bucket)
 
 	const int node = if_usable(news_guess_owner(bucket));
 
-	return node != no_node && news_of(node).is_watched && news_of(node).is_updated ? node : no_node;
+	return node != no_node && news_of(node).mark != 0 ? node : no_node;
 }
 
 int

@@ -3,7 +3,6 @@
  */
 #include "filters.h"
 
-#include "routines.h"
 #include "server/calls/call_site.h"
 
 namespace queen::cluster
@@ -17,7 +16,6 @@ struct Filter
 	const char *routine;
 	const char *name;
 	int argno;
-	int unless_given = no_argument; /* an argument that restricts the call by itself */
 };
 
 constexpr Filter filters[] = {
@@ -29,11 +27,6 @@ constexpr Filter filters[] = {
 	{"list_queue_stats", "queue", 0},
 	{"list_queue_stats", "search", 1},
 	{"nack", "msg_offset", 1},
-	{"purge_dead", "consumer_group", 1, 2},
-	{"purge_dead", "dead_ids", 2},
-	{"purge_dead", "before", 3},
-	{"redrive", "consumer_group", 1, 2},
-	{"redrive", "dead_ids", 2},
 	{"run_job", "delay", 2},
 	{"seek", "partition", 3},
 	{"seek_to_end", "partition", 2},
@@ -59,8 +52,7 @@ void
 check_filters(FunctionCallInfo fcinfo, const char *routine)
 {
 	for (const Filter &filter : filters)
-		if (strcmp(filter.routine, routine) == 0 &&
-			(filter.unless_given == no_argument || PG_ARGISNULL(filter.unless_given)))
+		if (strcmp(filter.routine, routine) == 0)
 			(void) has_filter(fcinfo, filter.argno, filter.name);
 	for (const char *selecting : selecting_routines)
 	{

@@ -45,8 +45,7 @@ struct Link
 	NodeNews news;
 	uint32 cluster;			 /* a hash, since a connection may lead into another one */
 	int64 epochs[max_nodes]; /* of all nodes, as this one has reported them last */
-	bool has_board;			 /* it has queen_node.read_news */
-	uint32 mark;			 /* a hash of that function's column */
+	uint32 mark;			 /* a hash of that column of queen_node.read_news */
 	int64 board_total;
 };
 
@@ -79,7 +78,7 @@ disconnect(Link *link)
 	PQfinish(link->connection);
 	lookup_cancel(&link->review);
 	link->connection = nullptr;
-	link->is_listening = link->news.is_updated = link->has_board = link->has_moved = false;
+	link->is_listening = link->has_moved = false;
 	link->mark = 0;
 }
 
@@ -277,18 +276,11 @@ keep_connected(Link *link, uint64 ticks)
 		continue_connecting(link, false);
 }
 
-/* Each query also asks whether the node has the functions for the next better one. */
 bool
 send_ping(Link *link)
 {
-	if (link->has_board)
-		return send_query(link, psprintf("SELECT ping.*, n.* FROM queen_node.read_news('%lld') n, queen_node.ping()",
-										 link->mark != 0 ? (long long) link->board_total : -1));
-	if (link->news.is_updated)
-		return send_query(link,
-						  "SELECT *, pg_catalog.has_function_privilege(pg_catalog.to_regproc('queen_node.read_news'), "
-						  "'EXECUTE') FROM queen_node.ping()");
-	return send_query(link, "SELECT pg_catalog.to_regproc('queen_node.ping') IS NOT NULL");
+	return send_query(link, psprintf("SELECT ping.*, n.* FROM queen_node.read_news('%lld') n, queen_node.ping()",
+									 link->mark != 0 ? (long long) link->board_total : -1));
 }
 
 void
@@ -310,16 +302,6 @@ read_ping(Link *link, const PGresult *result)
 {
 	const auto column = [result](int number) { return PQgetvalue(result, 0, number); };
 
-	if (!link->news.is_updated)
-	{
-		link->news.is_updated = column(0)[0] == 't';
-		if (!link->news.is_updated)
-		{
-			clear_failure(link);
-			note_answer(link);
-		}
-		return;
-	}
 	clear_failure(link);
 	if (PQgetisnull(result, 0, 0) != 0)
 		note_answer(link);
@@ -333,10 +315,7 @@ read_ping(Link *link, const PGresult *result)
 
 		link->epochs[peer] = strtoll(rest, &rest, 10);
 	}
-	if (link->has_board)
-		read_news(link, column(3), column(4), column(5));
-	else
-		link->has_board = column(3)[0] == 't';
+	read_news(link, column(3), column(4), column(5));
 }
 
 /* Decide whether a node is away. */

@@ -274,21 +274,21 @@ node_call(const NodeCall &call, CallResult *result)
 	const Entry entry = entry_of(call);
 	const int64 rows_before = result->count;
 	std::span<QuietStamp> stamps;
-	bool is_packed = false;
 
 	if (call.changes)
 		guard_change(call.name);
 	if (!call.epoch.isnull && DatumGetInt64(call.epoch.value) < news_of(call.node).least_epoch)
 		return make_error(errcode_wrong_node, psprintf("buckets of node %d have moved", call.node), nullptr, nullptr);
-	if (call.routine != nullptr)
+
+	ErrorData *error = node_check_version(call.node);
+
+	if (error == nullptr && call.routine != nullptr)
 	{
-		if (ErrorData *error = node_find_version(call.node, &is_packed))
-			return error;
 		stamps = quiet_stamps_of(call.routine, call.node, call.arguments);
+		error = call_routine(call, entry, result);
 	}
-
-	ErrorData *error = is_packed ? call_routine(call, entry, result) : call_by_name(call, entry, result);
-
+	else if (error == nullptr)
+		error = call_by_name(call, entry, result);
 	/* the server may have become a standby, or have been replaced */
 	if (error != nullptr && (error->sqlerrcode == ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE ||
 							 error->sqlerrcode == ERRCODE_READ_ONLY_SQL_TRANSACTION))
@@ -302,10 +302,18 @@ node_call(const NodeCall &call, CallResult *result)
 	return nullptr;
 }
 
+QUEEN_FUNCTION(queen_cluster_is_packed)
 QUEEN_FUNCTION(queen_cluster_ask)
 QUEEN_FUNCTION(queen_cluster_ask_for_tenant)
 QUEEN_FUNCTION(queen_cluster_change)
 QUEEN_FUNCTION(queen_cluster_change_for_tenant)
+
+/* queen_proxy.is_packed(name) returns boolean; strict. Only the install script calls it. */
+Datum
+queen_cluster_is_packed(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_BOOL(routine_find(text_to_cstring(PG_GETARG_TEXT_PP(0))) != nullptr);
+}
 
 Datum
 queen_cluster_ask(PG_FUNCTION_ARGS)

@@ -15,7 +15,7 @@ namespace queen::cluster
 struct NodeCall
 {
 	const char *name;		/* queen_proxy.send_NAME carries it, unless it is packed */
-	const Routine *routine; /* null unless it can be packed */
+	const Routine *routine; /* null unless it is packed */
 	bool changes;			/* it is refused in a read-only transaction, and not repeated */
 	bool has_tenant;
 	Arguments arguments;

@@ -7,6 +7,7 @@
 
 #include "invoke.h"
 #include "node_list.h"
+#include "server/catalog_version.h"
 #include "settings.h"
 #include "shared_news.h"
 #include "version_check.h"
@@ -18,10 +19,6 @@ namespace
 {
 
 constexpr int64 recheck_ms = 1000;
-
-/* For Topic::of_1_1_until. */
-constexpr int64 is_updated_mark = -1;
-constexpr int64 has_failed_mark = -2;
 
 /* A node that works answers these at once. Only a listener can tell whether another call is slow or hangs. */
 constexpr const char *quick_calls[] = {"version", "read_map", "read_standing", "read_departure", "note_epochs"};
@@ -35,8 +32,11 @@ struct Failure
 constinit Failure failures[max_nodes] = {};
 constinit int last_failed = 0;
 
-/* This is also the first call after a failure, so it hides the notice with which PL/Proxy drops the old connection. */
-bool
+/*
+ * Returns null if the node lacks the extension. This is also the first call after a failure, so it hides the notice
+ * with which PL/Proxy drops the old connection.
+ */
+const char *
 ask_version(int node)
 {
 	const int level = NewGUCNestLevel();
@@ -44,10 +44,10 @@ ask_version(int node)
 	(void) set_config_option("client_min_messages", "error", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
 							 false);
 
-	const bool is_updated = DatumGetBool(proxy_function_call("send_version", {given(Int32GetDatum(node))}).value);
+	const NullableDatum version = proxy_function_call("send_version", {given(Int32GetDatum(node))});
 
 	AtEOXact_GUC(true, level);
-	return is_updated;
+	return version.isnull ? nullptr : TextDatumGetCString(version.value);
 }
 
 /*
@@ -100,7 +100,7 @@ node_failure(const char *name, Watched outcome, int node, TimestampTz began)
 	}
 	/* the statement_timeout that one role has on a node must not end the forwarder's round */
 	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED && strstr(error->message, "] REMOTE ") != nullptr)
-		for (const char *forwarding : {"accept_outbox", "push_once", "settle_kind"})
+		for (const char *forwarding : {"accept_outbox", "settle_kind"})
 			if (strcmp(name, forwarding) == 0)
 				error->sqlerrcode = ERRCODE_LOCK_NOT_AVAILABLE;
 	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
@@ -108,7 +108,7 @@ node_failure(const char *name, Watched outcome, int node, TimestampTz began)
 		hang_up(node);
 		ReThrowError(error);
 	}
-	remember(Topic::of_1_1_until, node, has_failed_mark);
+	remember(Topic::has_version, node, 0);
 
 	ErrorData *better = try_in_subtransaction([&] {
 		(void) proxy_function_call("raise_if_away", {given(Int32GetDatum(node)),
@@ -168,22 +168,30 @@ node_note_failure(int node, ErrorData *error)
 }
 
 ErrorData *
-node_find_version(int node, bool *is_updated)
+node_check_version(int node)
 {
-	const int64 known = recall(Topic::of_1_1_until, node, 0);
-	ErrorData *error = nullptr;
+	/* a node that has got another connection is asked again */
+	(void) node_list();
+	if (recall(Topic::has_version, node, 0) != 0)
+		return nullptr;
 
-	*is_updated = known == is_updated_mark || (known != has_failed_mark && news_of(node).is_updated);
-	if (!*is_updated && known <= milliseconds_now())
-	{
-		error = node_try_send("version", node, true, [&] { *is_updated = ask_version(node); });
-		if (error == nullptr)
-			remember(Topic::of_1_1_until, node, *is_updated ? is_updated_mark : milliseconds_now() + recheck_ms);
-		else if (error->sqlerrcode == ERRCODE_CONNECTION_FAILURE)
-			error = make_error(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-							   psprintf("could not connect to node %d", node), error->detail, nullptr);
-	}
-	return error;
+	const char *version = nullptr;
+	ErrorData *error = node_try_send("version", node, true, [&] { version = ask_version(node); });
+
+	/* the caller's own call has not been sent */
+	if (error != nullptr && error->sqlerrcode == ERRCODE_CONNECTION_FAILURE)
+		return make_error(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
+						  psprintf("could not connect to node %d", node), error->detail, nullptr);
+	/* without the extension, the call itself fails */
+	if (error != nullptr || version == nullptr)
+		return error;
+	if (strcmp(version, library_version()) != 0)
+		return make_error(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
+						  psprintf("extension \"queen_cluster\" has version %s on node %d, but this proxy needs %s",
+								   version, node, library_version()),
+						  nullptr, update_hint);
+	remember(Topic::has_version, node, 1);
+	return nullptr;
 }
 
 bool
@@ -264,7 +272,6 @@ raise_error(ErrorData *error)
 
 QUEEN_FUNCTION(queen_cluster_check_writable)
 QUEEN_FUNCTION(queen_cluster_is_away)
-QUEEN_FUNCTION(queen_cluster_is_updated)
 QUEEN_FUNCTION(queen_cluster_least_epoch)
 QUEEN_FUNCTION(queen_cluster_failure_reason)
 QUEEN_FUNCTION(queen_cluster_connect)
@@ -283,19 +290,6 @@ queen_cluster_is_away(PG_FUNCTION_ARGS)
 {
 	check_version();
 	PG_RETURN_BOOL(node_is_away(node_argument(fcinfo)));
-}
-
-/* queen_proxy.is_updated(node) returns boolean */
-Datum
-queen_cluster_is_updated(PG_FUNCTION_ARGS)
-{
-	bool is_updated;
-
-	check_version();
-	AcceptInvalidationMessages();
-	if (ErrorData *error = node_find_version(node_argument(fcinfo), &is_updated))
-		raise_error(error);
-	PG_RETURN_BOOL(is_updated);
 }
 
 /* queen_proxy.least_epoch(node) returns bigint: what the listener has heard. */

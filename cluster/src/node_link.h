@@ -27,8 +27,8 @@ void guard_change(const char *name);
 ErrorData *make_error(int code, const char *message, const char *detail, const char *hint);
 [[noreturn]] void raise_error(ErrorData *error);
 
-/* Does the node have version 1.2 or later? Returns null, or why that is unknown. */
-ErrorData *node_find_version(int node, bool *is_updated);
+/* Returns null, or 55000 if the node has another version, or why it could not be asked. Asks once for each connection. */
+ErrorData *node_check_version(int node);
 
 /* In milliseconds, for the call of this name; 0 for none. */
 int64 node_time_limit(const char *name, int node);

@@ -64,7 +64,7 @@ read_nodes()
 			fresh.numbers[fresh.count++] = (uint8) node;
 		/* what the session has learned of one server says nothing of its successor */
 		if (fresh.connections[node] != nodes.connections[node])
-			for (Topic topic : {Topic::away_until, Topic::silent_until, Topic::of_1_1_until})
+			for (Topic topic : {Topic::away_until, Topic::silent_until, Topic::has_version})
 				remember(topic, node, 0);
 	}
 	nodes = fresh;

@@ -106,7 +106,7 @@ answer(WireReader *request, Replies *replies)
 
 	if (routine == nullptr)
 		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED), errmsg("this node does not know the proxy's call"),
-						errhint("Update the nodes before the proxies.")));
+						errhint("Install the same version of queen on proxy and node.")));
 	/* a node that has hung must not catch up on calls that their proxy has given up; clocks that differ only cost the check */
 	if ((uint64) milliseconds_now() + prompt_ms - (uint64) wire_get_integer(request) > 2 * prompt_ms)
 		client_check();

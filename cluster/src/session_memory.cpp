@@ -18,9 +18,9 @@ namespace
 {
 
 /* sql/30_map.sql says what they mean */
-constexpr const char *const topics[] = {"owner",	  "epoch",		"away_until",  "map_read_at",  "next_node",
-										"introduced", "work_queue", "least_epoch", "silent_until", "of_1_1_until",
-										"skipped_in", "logged_at",	"streak",	   "taken_at"};
+constexpr const char *const topics[] = {"owner",	  "epoch",		 "away_until",	 "map_read_at", "next_node",
+										"introduced", "least_epoch", "silent_until", "has_version", "skipped_in",
+										"logged_at",  "streak",		 "taken_at"};
 static_assert(lengthof(topics) == (Size) Topic::count);
 
 struct Cell

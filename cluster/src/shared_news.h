@@ -18,7 +18,6 @@ struct NodeNews
 	uint32 connection; /* the connection_hash of the server that this is about */
 	bool is_watched;   /* the listener is connected */
 	bool is_silent;	   /* it has not answered for queen_cluster.node_timeout */
-	bool is_updated;   /* it has version 1.2 or later */
 	bool is_refused;   /* it answers, but keeps refusing the listener */
 	uint32 mark;	   /* changes with its buckets and the era of its board; 0 if that is not read */
 	int64 least_epoch;

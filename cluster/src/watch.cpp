@@ -88,14 +88,6 @@ renew(int node, const WatchList &list)
 	return watch->until != 0;
 }
 
-/* The library also serves older versions of the extension, and pings cannot replace more frequent polls. */
-bool
-can_watch()
-{
-	return poll_interval_ms() >= ping_interval_ms &&
-		   OidIsValid(get_relname_relid("watch_row", get_namespace_oid("queen_proxy", false)));
-}
-
 } // namespace
 
 void
@@ -136,7 +128,8 @@ watch_renew(const WatchList &list)
 {
 	bool any_answers = false;
 
-	if (!can_watch())
+	/* pings cannot replace more frequent polls */
+	if (poll_interval_ms() < ping_interval_ms)
 		return false;
 	watched_nodes = news_nodes_version();
 	AcceptInvalidationMessages();

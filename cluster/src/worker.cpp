@@ -5,7 +5,7 @@
  */
 #include "worker.h"
 
-#include "server/catalog_version.h"
+#include "version_check.h"
 
 namespace queen::cluster
 {
@@ -57,7 +57,7 @@ worker_query(const char *query)
 	(void) SPI_execute(
 		"SELECT set_config('role', pg_get_userbyid(extowner), true) FROM pg_extension WHERE extname = 'queen_cluster'",
 		false, 0);
-	if (SPI_processed == 0 || log_newer_catalog())
+	if (SPI_processed == 0 || log_other_version())
 		return 0;
 	(void) SPI_execute(query, false, 0);
 	return SPI_processed;

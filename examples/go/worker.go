@@ -222,9 +222,7 @@ func (p *protocol) failed(err error) {
 	p.conn, p.refused = nil, nil
 	reason := err.Error()
 	var refusal *pgconn.PgError
-	if errors.As(err, &refusal) && refusal.Code == "42883" {
-		reason = "waiting for ALTER EXTENSION queen UPDATE"
-	} else if refusal != nil && (refusal.Code == "22023" || slices.Contains([]string{"28", "3D", "3F", "42"}, refusal.Code[:2])) {
+	if errors.As(err, &refusal) && (refusal.Code == "22023" || slices.Contains([]string{"28", "3D", "3F", "42"}, refusal.Code[:2])) {
 		p.refused = err // a bad name or password, no such database or extension, a missing right
 	}
 	if trouble.Swap(reason) != reason {

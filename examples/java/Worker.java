@@ -197,10 +197,9 @@ public class Worker {
         }
 
         void failed(SQLException e) {
-            boolean outdated = "42883".equals(e.getSQLState());
             // A bad name or password, no such database or extension, a missing right.
-            refused = !outdated && String.valueOf(e.getSQLState()).matches("22023|(28|3D|3F|42)...") ? e : null;
-            String reason = outdated ? "waiting for ALTER EXTENSION queen UPDATE" : e.toString();
+            refused = String.valueOf(e.getSQLState()).matches("22023|(28|3D|3F|42)...") ? e : null;
+            String reason = e.toString();
             if (!reason.equals(trouble.getAndSet(reason))) {
                 logger.execute(() -> log(reason));
             }

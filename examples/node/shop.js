@@ -5,7 +5,7 @@ const { Queen, Worker } = require('pg-queen');
 const pool = new Pool({ allowExitOnIdle: true }); // like the worker, it finds the server through PGHOST, PGDATABASE and so on
 // Without these listeners, a restart of the server would end the process.
 pool.on('error', console.error).on('connect', (client) => client.on('error', console.error));
-const queen = new Queen(pool, { defaults: '1.4' });
+const queen = new Queen(pool);
 
 async function transaction(body) {
   const tx = await pool.connect();
@@ -27,7 +27,7 @@ const pay = (customer, amount) => transaction(async (tx) => {
   await queen.using(tx).push('payments', { id: Number(rows[0].id), amount }, { partition: customer });
 });
 
-const worker = new Worker({ defaults: '1.4' });
+const worker = new Worker();
 
 // A job may run twice, so give a real mail service job.idempotencyKey.
 worker.work('receipts', async (job) => {

@@ -256,10 +256,9 @@ class Protocol
     private function failed(string $error, string $sqlstate = ''): null
     {
         // A bad name, no such extension, a missing right.
-        $this->refused = $sqlstate !== '42883' && preg_match('/^(22023|3F|42)/', $sqlstate);
-        $reason = $sqlstate === '42883' ? 'waiting for ALTER EXTENSION queen UPDATE' : $error;
-        if (State::$trouble !== $reason) {
-            self::warn(State::$trouble = $reason);
+        $this->refused = (bool) preg_match('/^(22023|3F|42)/', $sqlstate);
+        if (State::$trouble !== $error) {
+            self::warn(State::$trouble = $error);
         }
         $this->disconnect();
         return null;

@@ -5,7 +5,7 @@ import psycopg
 
 import pg_queen
 
-app = pg_queen.App(defaults="1.4")  # like psycopg.connect(), it finds the server through the PG* variables
+app = pg_queen.App()  # like psycopg.connect(), it finds the server through the PG* variables
 
 
 def pay(customer: str, amount: str) -> None:

@@ -13,7 +13,6 @@ class Shop < Rails::Application
   config.cache_classes = true
   config.logger = Logger.new($stderr, level: :warn)
   config.active_job.queue_adapter = :queen
-  config.queen.defaults = "1.4"
 end
 Shop.initialize!
 

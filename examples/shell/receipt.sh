@@ -1,5 +1,5 @@
 #!/bin/sh
-# `queen work receipts --defaults 1.4 -- ./receipt.sh` runs this for each job, with the message on standard input.
+# `queen work receipts -- ./receipt.sh` runs this for each job, with the message on standard input.
 set -eu
 message=$(cat)
 [ "$message" != null ] || exit 65 # a dead letter at once; any other failure is retried

@@ -1,7 +1,7 @@
 /*
- * dead_admin.cpp: queen.list_dead, search_dead, list_dead_causes, purge_dead and delete_dead.
+ * dead_admin.cpp: queen.search_dead, list_dead_causes and delete_dead.
  *
- * Raises. The last two wait for and lock the rows that they delete, in dead_id order. The others also work on a standby.
+ * Raises. The last one waits for and locks the rows that it deletes, in dead_id order. The others also work on a standby.
  */
 #include "admin/dead_selection.h"
 #include "message/causes.h"
@@ -29,6 +29,7 @@ enum PageArgument : int
 	arg_after = arg_after_selection,
 	arg_max_rows,
 	arg_max_examined,
+	arg_dead_ids, /* list_dead_causes lacks it */
 };
 
 constexpr char position_kind = 'd';
@@ -53,24 +54,19 @@ scan_close(DeadScan *scan)
 	dead_scan_close(scan);
 }
 
-Cell
-cause_cell(const core::ErrorCause &cause)
-{
-	return Name{cause.data, (int) cause.size};
-}
-
-/* list_dead lacks the last two columns. */
 void
-put_letter(FunctionCallInfo fcinfo, TupleTableSlot *slot, Cell cause = nullptr, const char *resume_after = nullptr)
+put_letter(FunctionCallInfo fcinfo, TupleTableSlot *slot, const char *resume_after)
 {
 	const auto cell = [&](DeadColumn column) { return slot_cell(slot, column); };
 	const Cell priority = cell(dead_col_priority);
+	const core::ErrorCause cause = cause_of_error(dead_error(slot));
 
-	put_row(fcinfo, {cell(dead_col_dead_id), cell(dead_col_partition), cell(dead_col_consumer_group),
-					 cell(dead_col_msg_offset), cell(dead_col_message_id), cell(dead_col_message),
-					 cell(dead_col_payload), cell(dead_col_headers), cell(dead_col_attempts), cell(dead_col_error),
-					 cell(dead_col_enqueued_at), cell(dead_col_dead_at), cell(dead_col_timer_key),
-					 priority.null ? nullptr : priority_text(DatumGetInt16(priority.datum)), cause, resume_after});
+	put_row(fcinfo,
+			{cell(dead_col_dead_id), cell(dead_col_partition), cell(dead_col_consumer_group), cell(dead_col_msg_offset),
+			 cell(dead_col_message_id), cell(dead_col_message), cell(dead_col_payload), cell(dead_col_headers),
+			 cell(dead_col_attempts), cell(dead_col_error), cell(dead_col_enqueued_at), cell(dead_col_dead_at),
+			 cell(dead_col_timer_key), priority.null ? nullptr : priority_text(DatumGetInt16(priority.datum)),
+			 Name{cause.data, (int) cause.size}, resume_after});
 }
 
 /* A call of search_dead or list_dead_causes. */
@@ -88,7 +84,8 @@ search_open(Search *search, FunctionCallInfo fcinfo)
 {
 	int64 position[2];
 
-	*search = {dead_selection_arguments(fcinfo, false), page_arguments(fcinfo, arg_max_rows, arg_max_examined)};
+	*search = {dead_selection_arguments(fcinfo, arg_dead_ids, false),
+			   page_arguments(fcinfo, arg_max_rows, arg_max_examined)};
 	search->page.selection = selection_hash(fcinfo, 1);
 	if (position_argument(fcinfo, arg_after, position_kind, position))
 	{
@@ -172,41 +169,11 @@ delete_letters(DeadSelection *selection, int64 most)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_dead)
 QUEEN_FUNCTION(queen_search_dead)
 QUEEN_FUNCTION(queen_list_dead_causes)
-QUEEN_FUNCTION(queen_purge_dead)
 QUEEN_FUNCTION(queen_delete_dead)
 
-/* queen.list_dead(queue, consumer_group, after_id, max_rows) returns setof record */
-Datum
-queen_list_dead(PG_FUNCTION_ARGS)
-{
-	DeadSelection selection = dead_ids_arguments(fcinfo, 1, -1);
-	DeadChoice &choice = selection.choice;
-	int64 left = count_argument(fcinfo, 3, "max_rows", 1, max_dead_rows);
-	bool found = !PG_ARGISNULL(2);
-	DeadScan scan;
-
-	if (!PG_ARGISNULL(2))
-		choice.after = PG_GETARG_INT64(2);
-	InitMaterializedSRF(fcinfo, 0);
-	scan_open(&scan, &choice, AccessShareLock);
-	for (; left > 0 && dead_next_visible(&scan, &selection); left--)
-	{
-		put_letter(fcinfo, scan.slot);
-		found = true;
-	}
-	if (left == 0 && is_defaulted(fcinfo, 3, list_default_rows) && dead_next_visible(&scan, &selection))
-		notice_default_limit(fcinfo, 3, "max_rows",
-							 "A WHERE clause sees only these. Pass max_rows, or continue with after_id.");
-	scan_close(&scan);
-	if (!found)
-		notice_unknown_group(&choice);
-	return (Datum) 0;
-}
-
-/* queen.search_dead(the arguments of a selection, after, max_rows, max_examined) returns setof record */
+/* queen.search_dead(the arguments of a selection, after, max_rows, max_examined, dead_ids) returns setof record */
 Datum
 queen_search_dead(PG_FUNCTION_ARGS)
 {
@@ -218,8 +185,7 @@ queen_search_dead(PG_FUNCTION_ARGS)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 
-		put_letter(fcinfo, search.scan.slot, cause_cell(cause_of_error(dead_error(search.scan.slot))),
-				   position_text(position_kind, {search.examined_to, search.page.selection}));
+		put_letter(fcinfo, search.scan.slot, position_text(position_kind, {search.examined_to, search.page.selection}));
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
 	}
@@ -252,30 +218,17 @@ queen_list_dead_causes(PG_FUNCTION_ARGS)
 	return search_close(&search, fcinfo);
 }
 
-/* queen.purge_dead(queue, consumer_group, dead_ids, before) returns bigint */
-Datum
-queen_purge_dead(PG_FUNCTION_ARGS)
-{
-	guard_write("queen.purge_dead()");
-
-	DeadSelection selection = dead_ids_arguments(fcinfo, 1, 2);
-
-	if (has_filter(fcinfo, 3, "before"))
-		selection.before = PG_GETARG_TIMESTAMPTZ(3);
-	return Int64GetDatum(delete_letters(&selection, PG_INT64_MAX));
-}
-
-/* queen.delete_dead(the arguments of a selection, max_rows) returns bigint */
+/* queen.delete_dead(the arguments of a selection, max_rows, dead_ids) returns bigint */
 Datum
 queen_delete_dead(PG_FUNCTION_ARGS)
 {
 	guard_write("queen.delete_dead()");
 
-	DeadSelection selection = dead_selection_arguments(fcinfo, true);
+	DeadSelection selection = dead_selection_arguments(fcinfo, arg_after_selection + 1, true);
 	const int64 most = limit_argument(fcinfo, arg_after_selection);
 	QueueRow queue;
 
-	if (queue_find(selection.choice.tenant, selection.choice.queue, &queue))
+	if (!selection.choice.has_ids && queue_find(selection.choice.tenant, selection.choice.queue, &queue))
 		exhausted_bury_all(&queue);
 
 	const int64 count = delete_letters(&selection, most);

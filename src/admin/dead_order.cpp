@@ -158,13 +158,11 @@ dead_order_close(DeadOrder *order)
 			appendStringInfo(&calls, " SELECT queen.seek(%s, %s, %lld, partition => %s);", queue,
 							 quote_literal_cstr(group.row.name), (long long) group.offset,
 							 quote_literal_cstr(group.partition));
-	ereport(WARNING,
-			(errmsg("retried events of queue \"%s\" arrive after newer ones", order->log.queue.name),
-			 errdetail("A consumer that keeps the latest state will overwrite it with an older one."),
-			 !tables_have_replays() ? errhint("A replay can restore the order after ALTER EXTENSION queen UPDATE.")
-			 : calls.len > 0
-				 ? errhint("To deliver them in order, followed again by the newer ones, replay:%s", calls.data)
-				 : errhint("A replay cannot restore the order, since the log no longer has these events.")));
+	ereport(WARNING, (errmsg("retried events of queue \"%s\" arrive after newer ones", order->log.queue.name),
+					  errdetail("A consumer that keeps the latest state will overwrite it with an older one."),
+					  calls.len > 0
+						  ? errhint("To deliver them in order, followed again by the newer ones, replay:%s", calls.data)
+						  : errhint("A replay cannot restore the order, since the log no longer has these events.")));
 }
 
 } // namespace queen

@@ -40,7 +40,7 @@ static_assert(arg_before + 1 == arg_after_selection);
 constexpr const char *everything_hint = "To select all dead letters of the queue, pass before => 'infinity'.";
 
 DeadSelection
-selection_of_queue(FunctionCallInfo fcinfo, int group_arg, bool changes)
+selection_of_queue(FunctionCallInfo fcinfo, bool changes)
 {
 	const Name queue = queue_argument(fcinfo, changes ? Right::admin : Right::consumer);
 	DeadSelection selection = {{.tenant = setting_tenant(), .queue = queue, .after = PG_INT64_MIN}};
@@ -48,9 +48,9 @@ selection_of_queue(FunctionCallInfo fcinfo, int group_arg, bool changes)
 	if (changes || may_see_group(fcinfo, queue, nullptr))
 		return selection;
 	selection.limited_call = fcinfo;
-	if (!PG_ARGISNULL(group_arg))
+	if (!PG_ARGISNULL(arg_group))
 	{
-		const Name group = name_argument(fcinfo, group_arg, "consumer_group");
+		const Name group = name_argument(fcinfo, arg_group, "consumer_group");
 
 		check_queue_right(fcinfo, Right::consumer, queue, &group);
 	}
@@ -93,30 +93,17 @@ check_kind(const DeadSelection *selection)
 		queue_check_kind(&queue, QueueKind::work, "A log queue has no keys; select its dead letters by partition.");
 }
 
-} // namespace
-
-DeadSelection
-dead_ids_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
+void
+choose_ids(DeadChoice *choice, ArrayType *array)
 {
-	DeadSelection selection = selection_of_queue(fcinfo, group_arg, ids_arg >= 0);
-	DeadChoice &choice = selection.choice;
 	Datum *elements;
 	bool *nulls;
-	int64 *ids;
 	int count;
 
-	choice.has_ids = ids_arg >= 0 && has_filter(fcinfo, ids_arg, "dead_ids");
-	/* a row of list_dead is passed back as its group and id, and a job's or timer's letter has no group */
-	choice.without_group = choice.has_ids && is_null_from_query(fcinfo, group_arg);
-	choice.has_group =
-		ids_arg < 0 || choice.has_ids ? !PG_ARGISNULL(group_arg) : has_filter(fcinfo, group_arg, "consumer_group");
-	if (choice.has_group)
-		choice.group = name_argument(fcinfo, group_arg, "consumer_group");
-	if (!choice.has_ids)
-		return selection;
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(ids_arg), INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE,
-					  &elements, &nulls, &count);
-	ids = (int64 *) palloc(sizeof(int64) * (Size) Max(count, 1));
+	deconstruct_array(array, INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE, &elements, &nulls, &count);
+
+	int64 *ids = (int64 *) palloc(sizeof(int64) * (Size) Max(count, 1));
+
 	for (int i = 0; i < count; i++)
 	{
 		if (nulls[i])
@@ -124,15 +111,17 @@ dead_ids_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
 		ids[i] = DatumGetInt64(elements[i]);
 	}
 	std::sort(ids, ids + count);
-	choice.id_count = (int) (std::unique(ids, ids + count) - ids);
-	choice.ids = ids;
-	return selection;
+	choice->has_ids = true;
+	choice->id_count = (int) (std::unique(ids, ids + count) - ids);
+	choice->ids = ids;
 }
 
+} // namespace
+
 DeadSelection
-dead_selection_arguments(FunctionCallInfo fcinfo, bool changes)
+dead_selection_arguments(FunctionCallInfo fcinfo, int ids_arg, bool changes)
 {
-	DeadSelection selection = selection_of_queue(fcinfo, arg_group, changes);
+	DeadSelection selection = selection_of_queue(fcinfo, changes);
 	bool any = false;
 	const auto given = [&](int argno, const char *what) {
 		const bool result = changes ? has_filter(fcinfo, argno, what) : has_argument(fcinfo, argno);
@@ -166,6 +155,8 @@ dead_selection_arguments(FunctionCallInfo fcinfo, bool changes)
 		selection.since = PG_GETARG_TIMESTAMPTZ(arg_since);
 	if (given(arg_before, "before"))
 		selection.before = PG_GETARG_TIMESTAMPTZ(arg_before);
+	if (given(ids_arg, "dead_ids"))
+		choose_ids(&selection.choice, PG_GETARG_ARRAYTYPE_P(ids_arg));
 	if (changes && !any && !selection.filter.is_given)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("no criterion for dead letters is given"),
 						errhint("%s", everything_hint)));

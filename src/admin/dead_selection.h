@@ -10,9 +10,6 @@
 namespace queen
 {
 
-/* The limit of the max_rows of list_dead and redrive. */
-inline constexpr int64 max_dead_rows = 100000;
-
 struct DeadSelection
 {
 	DeadChoice choice; /* what a DeadScan checks; its queue_id is left to the caller */
@@ -24,14 +21,14 @@ struct DeadSelection
 	FunctionCallInfo limited_call; /* set if the caller may see only some groups */
 };
 
-/* Read the arguments queue, consumer_group and dead_ids; null means any. list_dead has no ids_arg. */
-DeadSelection dead_ids_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg);
-
 /* The functions that select by cause share their first arguments, up to this one. */
 inline constexpr int arg_after_selection = 12;
 
-/* Read those. A function that changes letters needs at least one criterion (22023), and none that a query left null. */
-DeadSelection dead_selection_arguments(FunctionCallInfo fcinfo, bool changes);
+/*
+ * Read those, and dead_ids. A function that changes letters needs at least one criterion (22023), and none that a query
+ * left null.
+ */
+DeadSelection dead_selection_arguments(FunctionCallInfo fcinfo, int ids_arg, bool changes);
 
 /* The max_rows of a function that changes letters. Null means no limit, unless a query left it null. */
 int64 limit_argument(FunctionCallInfo fcinfo, int argno);
@@ -49,7 +46,7 @@ Datum dead_error(TupleTableSlot *slot);
 /* Say that nothing was selected, and how to find a criterion that matches. */
 void notice_no_match(const DeadSelection *selection);
 
-/* When nothing was found, point out a mistyped group. Version 1.0 accepted it, so this is not an error. */
+/* When nothing was found, point out a mistyped group. Letters outlive their group, so this is not an error. */
 void notice_unknown_group(const DeadChoice *choice);
 
 } // namespace queen

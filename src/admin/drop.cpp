@@ -213,7 +213,7 @@ delete_delayed_jobs(Name name)
 void
 end_cancelled_jobs(const QueueRow *queue)
 {
-	if (queue->kind == QueueKind::work && !tables_are_before_1_2())
+	if (queue->kind == QueueKind::work)
 		for (const core::Uuid &id : job_notes_cancelled(queue->log_id))
 			(void) noted_job_end(queue, id, JobNote::cancelled);
 }

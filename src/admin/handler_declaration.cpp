@@ -14,7 +14,6 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
-#include "workqueue/flows/step_options.h"
 
 namespace queen
 {
@@ -49,57 +48,32 @@ raise_bad_option(const char *message, const char *hint)
 	pg_unreachable();
 }
 
-bool
-has_defaults_of_1_4(const NullableDatum *options)
-{
-	return json_option_choice(options[option_defaults], "defaults", {"1.3", "1.4"}) == 1;
-}
-
-/* Move the options of steps to the row, and read the others. "defaults" only chooses values for those that were left out. */
+/* The guide of 1.4 has this option in its examples. */
 void
-read_handler_options(Jsonb *given, HandlerRow *row, NullableDatum *options)
+check_defaults_option(NullableDatum option)
 {
-	const bool is_object = given != nullptr && JB_ROOT_IS_OBJECT(given);
-	Jsonb *others = given;
-
-	for (const JsonField &field : step_option_fields)
-		if (is_object)
-			others = jsonb_without(others, field.name);
-	json_object_read(others, "options", handler_option_fields, options, "option");
-	if (has_defaults_of_1_4(options))
-		row->step_options = DatumGetJsonbP(jsonb_parse(step_options_of_1_4));
-	for (const JsonField &field : step_option_fields)
-		if (JsonbValue *value = jsonb_member(given, field.name); value != nullptr && value->type != jbvNull)
-			row->step_options = jsonb_with(row->step_options, field.name, json_of(value));
-	(void) step_options_read(row->step_options);
+	if (const char *value = option.isnull ? "1.4" : TextDatumGetCString(option.value); strcmp(value, "1.4") != 0)
+		raise_bad_option(psprintf("invalid value for option \"defaults\": \"%s\"", value),
+						 "The option is no longer needed. Leave it out.");
 }
 
-/* Returns null for the queue's own. */
+/* Both choices are the same for jobs. */
 const char *
-chosen_retries(const HandlerRow *row, const NullableDatum *options)
+chosen_retries(const HandlerRow *row, NullableDatum option)
 {
-	constexpr const char *choices[] = {nullptr, standard_defaults, unlimited_defaults};
-
-	if (options[option_retries].isnull)
-		return has_defaults_of_1_4(options) ? unlimited_defaults : nullptr;
-
-	const char *chosen =
-		choices[json_option_choice(options[option_retries], "retries", {"queue", "standard", "unlimited"})];
-
-	if (chosen == unlimited_defaults && !row->is_of_log())
+	if (json_option_choice(option, "retries", {"standard", "unlimited"}, 1) == 0)
+		return standard_defaults;
+	if (!option.isnull && !row->is_of_log())
 		raise_bad_option("unlimited retries are only for a log", "Name a consumer group, or choose \"standard\".");
-	return chosen;
+	return unlimited_defaults;
 }
 
-/* Store them as a library's worker would. Returns whether they are new. */
+/* Store them as a library's worker would. Returns whether they are new. A missing queue gets them from the handler's first round. */
 bool
 set_retries(const HandlerRow *row, const HandlerTarget *target, const char *retries)
 {
 	if (!target->has_queue)
-		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", row->queue),
-						errdetail("A handler's standard retries are stored with its queue."),
-						errhint("Create the queue first%s.",
-								setting_auto_create ? ", or grant the producer privilege for it" : "")));
+		return false;
 
 	JsonbValue *of_kind = jsonb_member(DatumGetJsonbP(jsonb_parse(retries)), row->is_of_log() ? "log" : "work");
 	Jsonb *defaults = library_defaults_parse(target->queue.kind, JsonbValueToJsonb(of_kind));
@@ -192,13 +166,9 @@ is_same(const HandlerRow &a, const HandlerRow &b)
 {
 	const auto names = {&HandlerRow::schema, &HandlerRow::function, &HandlerRow::argument,
 						&HandlerRow::owner,	 &HandlerRow::role,		&HandlerRow::search_path};
-	const auto steps_of = [](const HandlerRow &row) {
-		return row.step_options != nullptr ? JsonbToCString(nullptr, &row.step_options->root, 0) : "";
-	};
 
 	return std::ranges::all_of(names, [&](auto name) { return strcmp(a.*name, b.*name) == 0; }) &&
-		   a.workers == b.workers && a.max_messages == b.max_messages && a.timeout == b.timeout &&
-		   strcmp(steps_of(a), steps_of(b)) == 0;
+		   a.workers == b.workers && a.max_messages == b.max_messages && a.timeout == b.timeout;
 }
 
 /* A declaration that was meant to replace another may have left out its group. */
@@ -238,7 +208,8 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 
 	if (PG_ARGISNULL(1))
 		raise_null_argument("handler");
-	read_handler_options(json_field_jsonb(fcinfo->args[3]), &row, options);
+	json_object_read(json_field_jsonb(fcinfo->args[3]), "options", handler_option_fields, options, "option");
+	check_defaults_option(options[option_defaults]);
 
 	const HandlerSignature *signature = handler_set_function(&row, PG_GETARG_OID(1));
 
@@ -249,15 +220,14 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 	set_options(&row, signature, options);
 	raise_if_obstacle(handler_check_rights(&row, &target));
 
-	const char *retries = chosen_retries(&row, options);
+	const char *retries = chosen_retries(&row, options[option_retries]);
 	/* like queen.drop_queue, lock an existing queue or group before its handlers */
-	bool has_new_retries = retries != nullptr && handler_resolve(&row, &target).message == nullptr &&
-						   target.has_queue && set_retries(&row, &target, retries);
+	bool has_new_retries = handler_resolve(&row, &target).message == nullptr && set_retries(&row, &target, retries);
 	const bool exists = handler_find(&row.tenant, queue, name_from_cstring(row.group), &before, true);
 
 	create_source(&row, options[option_start]);
 	raise_if_obstacle(handler_resolve(&row, &target));
-	has_new_retries = has_new_retries || (retries != nullptr && set_retries(&row, &target, retries));
+	has_new_retries = has_new_retries || set_retries(&row, &target, retries);
 	if (!exists)
 	{
 		warn_of_second_group(row, queue);

@@ -1,11 +1,10 @@
 /*
- * queue_admin.cpp: queen.create_queue, declare_queue, configure, list_queues, list_options.
+ * queue_admin.cpp: queen.create_queue, declare_queue, configure, list_options.
  *
  * Raises. Locks: a queue's row while its options change. Runs in backends.
  */
 #include "admin/declarations.h"
 #include "log/catalog/groups.h"
-#include "log/catalog/partitions.h"
 #include "queue/queues.h"
 #include "server/calls/errors.h"
 #include "server/calls/json.h"
@@ -13,7 +12,6 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
-#include "server/tables/rewrites.h"
 
 namespace queen
 {
@@ -99,7 +97,6 @@ QUEEN_FUNCTION(queen_create_queue)
 QUEEN_FUNCTION(queen_declare_queue)
 QUEEN_FUNCTION(queen_node_settle_kind)
 QUEEN_FUNCTION(queen_configure)
-QUEEN_FUNCTION(queen_list_queues)
 QUEEN_FUNCTION(queen_list_options)
 
 /* queen.create_queue(queue, kind, options jsonb) returns void */
@@ -193,42 +190,6 @@ queen_configure(PG_FUNCTION_ARGS)
 	configure(&queues, name, options_argument(fcinfo, 1), &row);
 	queue_table_close(&queues);
 	return queue_options_jsonb(&row);
-}
-
-/* queen.list_queues() returns setof (queue, kind, partitions, options, created_at) */
-Datum
-queen_list_queues(PG_FUNCTION_ARGS)
-{
-	Snapshot snapshot;
-	QueueTable queues;
-	PartitionTable partitions;
-	IndexScan scan;
-	MemoryContext per_row;
-
-	InitMaterializedSRF(fcinfo, 0);
-	per_row = AllocSetContextCreate(CurrentMemoryContext, "queen list_queues", ALLOCSET_DEFAULT_SIZES);
-	snapshot = register_snapshot_for({Table::queues, Table::log_partitions});
-	queue_table_open(&queues, AccessShareLock);
-	partition_table_open(&partitions, AccessShareLock);
-	queue_scan_open(&scan, &queues, QueueIndex::by_name, snapshot);
-	index_scan_start(&scan, {setting_tenant()});
-	while (index_scan_next(&scan))
-	{
-		QueueRow row;
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-
-		MemoryContextReset(per_row);
-		queue_row_from_slot(scan.slot, &row);
-		if (may_use_queue(fcinfo, Right::admin, name_from_cstring(row.name)))
-			put_row(fcinfo, {row.name, datum_cell(row.values[queue_col_kind]), partition_count(&partitions, row.log_id),
-							 datum_cell(queue_options_jsonb(&row)), row.created_at});
-		MemoryContextSwitchTo(caller);
-	}
-	index_scan_close(&scan);
-	partition_table_close(&partitions);
-	queue_table_close(&queues);
-	UnregisterSnapshot(snapshot);
-	return (Datum) 0;
 }
 
 /* queen.list_options(queue, consumer_group, options) returns setof (name, value, source, application, library, server) */

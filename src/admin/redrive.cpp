@@ -1,5 +1,5 @@
 /*
- * redrive.cpp: queen.redrive and retry_dead, which send dead letters again.
+ * redrive.cpp: queen.retry_dead, which sends dead letters again.
  *
  * Raises. Waits for an erasure, locks the queue's row, and waits for seeks; then waits for and locks the letters, in dead_id order.
  */
@@ -11,7 +11,6 @@
 #include "log/catalog/groups.h"
 #include "log/push/push_message.h"
 #include "message/redriven.h"
-#include "server/calls/call_site.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "server/rights/guards.h"
@@ -27,9 +26,6 @@ namespace queen
 namespace
 {
 
-/* The default of max_rows, as in sql/65_dead.sql. */
-constexpr int32 redrive_default_rows = 1000;
-
 /* Upper bounds of what the header queen_redriven adds to a message: with one group, and for each further one. */
 constexpr Size max_header_bytes = 1024;
 constexpr Size max_group_bytes = max_name_bytes + 8;
@@ -40,11 +36,9 @@ struct Redrive
 	DeadSelection selection;
 	int64 most;
 	bool to_group_only;
-	bool keep_ids; /* of jobs; a message of a log needs a new one, since the original may still be there */
-	int64 delay;   /* of jobs */
+	int64 delay; /* of jobs */
 	DeadScan scan;
-	bool has_more; /* there are letters after the last one that was taken */
-	int64 left;	   /* jobs that have lost a need */
+	int64 left; /* jobs that have lost a need */
 };
 
 /*
@@ -86,7 +80,6 @@ struct Letter
 	char *timer_key; /* of a timer */
 	int16 priority;	 /* of a work queue, 0: none */
 	Size spare;		 /* bytes left under the size limit for the names of more groups */
-	bool keeps_id;
 };
 
 /* Push order, which also brings the letters of one message together. */
@@ -214,7 +207,7 @@ check_room(TupleTableSlot *slot, Letter *letter, bool to_group_only)
 LocalArray<Letter>
 take_letters(Redrive *redrive, const QueueRow *queue)
 {
-	const bool may_be_cancelled = queue->kind == QueueKind::work && !tables_are_before_1_2();
+	const bool may_be_cancelled = queue->kind == QueueKind::work;
 	DeadScan *scan = &redrive->scan;
 	LocalArray<Letter> letters = {};
 
@@ -238,11 +231,7 @@ take_letters(Redrive *redrive, const QueueRow *queue)
 
 		/* letters are locked in the order of their ids, so that two calls cannot deadlock */
 		Assert(letters.count == 0 || letters.items[letters.count - 1].dead_id <= letter.dead_id);
-		/* steps, links and the senders of signals know a job by its id */
-		letter.keeps_id =
-			redrive->keep_ids || (queue->kind == QueueKind::work && !tables_are_before_1_3() &&
-								  (dead_flow(scan->slot) != 0 || job_has_steps({queue->queue_id, letter.message_id})));
-		if ((!letter.keeps_id && !check_room(scan->slot, &letter, redrive->to_group_only)) ||
+		if ((queue->kind == QueueKind::log && !check_room(scan->slot, &letter, redrive->to_group_only)) ||
 			!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
 			continue;
 		if (cancelled)
@@ -272,8 +261,8 @@ push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
 	const bool addressed = redrive->to_group_only && letters[0].group != nullptr;
 	TupleTableSlot *slot = scan->slot;
 	ItemPointerData tid = letters[0].tid;
-	const bool keeps_id = letters[0].keeps_id;
-	const core::Uuid id = keeps_id ? letters[0].message_id : message_id_mint(message_id_time());
+	/* an event needs a new id, since the log may still hold the original */
+	const core::Uuid id = work != nullptr ? letters[0].message_id : message_id_mint(message_id_time());
 	Jsonb *headers = nullptr;
 	Datum content;
 	Size size;
@@ -285,7 +274,7 @@ push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
 	slot_getallattrs(slot);
 	raw = slot->tts_isnull[dead_col_message];
 	content = PointerGetDatum(PG_DETOAST_DATUM_PACKED(slot->tts_values[raw ? dead_col_payload : dead_col_message]));
-	if (!keeps_id)
+	if (work == nullptr)
 		headers = redriven_headers(slot, id, letters, count, addressed);
 	else if (!slot->tts_isnull[dead_col_headers])
 		headers = DatumGetJsonbP(slot->tts_values[dead_col_headers]);
@@ -296,17 +285,9 @@ push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
 		WorkMessage message = {id, letters[0].priority, 0, raw, content, headers};
 
 		message.postponed_by = redrive->delay;
-		if (keeps_id)
-		{
-			message.flow = dead_flow(slot);
-			message.dedup_hash = dead_dedup_hash(slot);
-			job_move_from_dead(work, message);
-		}
-		else
-		{
-			job_end_dead(&work->queue, slot, JobEnd::redriven);
-			put_message(work, &message);
-		}
+		message.flow = dead_flow(slot);
+		message.dedup_hash = dead_dedup_hash(slot);
+		job_move_from_dead(work, message);
 	}
 	else
 		push_buffer_add(push_target(scan->choice->queue, name_from_cstring(letters[0].partition)), &id, raw, headers,
@@ -396,14 +377,12 @@ send_again(Redrive *redrive)
 		return 0;
 	if (redrive->delay > 0)
 		queue_check_kind(&queue, QueueKind::work, "Leave out delay, which is for work queues.");
-	redrive->keep_ids &= queue.kind == QueueKind::work;
-	if (redrive->keep_ids)
-		exhausted_bury_all(&queue);
 	if (queue.kind == QueueKind::log)
 		lock_wait(replay_lock_tag(queue.queue_id), ShareLock);
+	else if (!choice->has_ids)
+		exhausted_bury_all(&queue);
 	dead_scan_open(&redrive->scan, choice, RowExclusiveLock);
 	letters = take_letters(redrive, &queue);
-	redrive->has_more = letters.count == redrive->most && dead_scan_next(&redrive->scan);
 	if (redrive->to_group_only)
 		check_groups(&queue, letters.items, letters.count);
 	push_all(redrive, &queue, letters.items, letters.count);
@@ -415,43 +394,20 @@ send_again(Redrive *redrive)
 	return letters.count;
 }
 
-/* queen.redrive of version 1.0 lacks the argument. */
-bool
-to_group_only_argument(FunctionCallInfo fcinfo, int argno)
-{
-	if (argno < PG_NARGS() && PG_ARGISNULL(argno))
-		raise_null_argument("to_group_only");
-	return argno < PG_NARGS() && PG_GETARG_BOOL(argno);
-}
-
 } // namespace
 
-QUEEN_FUNCTION(queen_redrive)
 QUEEN_FUNCTION(queen_retry_dead)
 
-/* queen.redrive(queue, consumer_group, dead_ids, max_rows, to_group_only) returns bigint */
-Datum
-queen_redrive(PG_FUNCTION_ARGS)
-{
-	guard_write("queen.redrive()");
-
-	Redrive redrive = {dead_ids_arguments(fcinfo, 1, 2), count_argument(fcinfo, 3, "max_rows", 1, max_dead_rows),
-					   to_group_only_argument(fcinfo, 4)};
-	const int64 count = send_again(&redrive);
-
-	if (redrive.has_more && is_defaulted(fcinfo, 3, redrive_default_rows))
-		notice_default_limit(fcinfo, 3, "max_rows", "Call it again for the remaining dead letters, or pass max_rows.");
-	return Int64GetDatum(count);
-}
-
-/* queen.retry_dead(the arguments of a selection, max_rows, to_group_only, delay) returns bigint */
+/* queen.retry_dead(the arguments of a selection, max_rows, to_group_only, delay, dead_ids) returns bigint */
 Datum
 queen_retry_dead(PG_FUNCTION_ARGS)
 {
 	guard_write("queen.retry_dead()");
+	if (PG_ARGISNULL(arg_after_selection + 1))
+		raise_null_argument("to_group_only");
 
-	Redrive redrive = {dead_selection_arguments(fcinfo, true), limit_argument(fcinfo, arg_after_selection),
-					   to_group_only_argument(fcinfo, arg_after_selection + 1), true,
+	Redrive redrive = {dead_selection_arguments(fcinfo, arg_after_selection + 3, true),
+					   limit_argument(fcinfo, arg_after_selection), PG_GETARG_BOOL(arg_after_selection + 1),
 					   postponement_argument(fcinfo, arg_after_selection + 2)};
 	const int64 count = send_again(&redrive);
 

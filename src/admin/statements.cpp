@@ -1,11 +1,13 @@
 /*
- * statements.cpp: logs TRUNCATE and DROP EXTENSION, orders the locks of a drop, and warns of new publications.
+ * statements.cpp: logs TRUNCATE and DROP EXTENSION, orders the locks of a drop, warns of new publications, and
+ * translates the grants of older dumps.
  *
  * Raises. Locks: those of publications.cpp, and AccessExclusiveLock on queen.queue_ids before a drop. Runs in every
  * process that has loaded the library and runs statements.
  */
 #include "admin/statements.h"
 
+#include "admin/older_dumps.h"
 #include "admin/publications.h"
 #include "server/object_changes.h"
 #include "server/transactions/audit.h"
@@ -112,6 +114,9 @@ queen_statements_utility(PlannedStmt *planned, const char *query, bool read_only
 	const char *publication = publication_of(planned->utilityStmt);
 
 	lock_before_drop(planned->utilityStmt);
+	planned = older_dump_translate(planned);
+	if (planned == nullptr)
+		return;
 	next_utility_hook(planned, query, read_only_tree, context, params, environment, dest, completion);
 	if (publication == nullptr || !OidIsValid(get_extension_oid("queen", true)))
 		return;

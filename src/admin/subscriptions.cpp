@@ -111,7 +111,7 @@ seed_at_end(const QueueRow *queue, const GroupRow *group)
 QUEEN_FUNCTION(queen_subscribe)
 QUEEN_FUNCTION(queen_unsubscribe)
 
-/* queen.subscribe(queue, consumer_group, start, expires) returns void; version 1.0 lacks the last argument */
+/* queen.subscribe(queue, consumer_group, start, expires) returns void */
 Datum
 queen_subscribe(PG_FUNCTION_ARGS)
 {

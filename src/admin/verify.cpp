@@ -161,8 +161,7 @@ repair_groups(int64 queue_id)
 void
 check_snapshot()
 {
-	for (Table table = Table::queues; table != Table::count && OidIsValid(table_oid(table));
-		 table = (Table) ((int) table + 1))
+	for (Table table = Table::queues; table != Table::count; table = (Table) ((int) table + 1))
 		if (const char *name = find_rewritten({&table, 1}, GetActiveSnapshot()))
 			raise_rewritten(name);
 }
@@ -173,7 +172,7 @@ QUEEN_FUNCTION(queen_verify_segments)
 QUEEN_FUNCTION(queen_verify_mend)
 
 /*
- * queen.verify_segments(repair boolean) returns setof (partition_id, base_offset, problem): the segments in the
+ * queen_internal.verify_segments(repair boolean) returns setof (partition_id, base_offset, problem): the segments in the
  * statement's snapshot that do not decode or print and, without a partition, the rows of other tables that do not
  * print. Checks `repair`, because queen.verify always calls this.
  */
@@ -200,14 +199,13 @@ queen_verify_segments(PG_FUNCTION_ARGS)
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_segment);
 	});
-	if (!tables_are_before_1_3())
-		for (const Table table :
-			 {Table::messages, Table::dead_letters, Table::finished_jobs, Table::log_timers, Table::log_timer_rules})
-			put_unprintable_rows(fcinfo, table, per_segment);
+	for (const Table table :
+		 {Table::messages, Table::dead_letters, Table::finished_jobs, Table::log_timers, Table::log_timer_rules})
+		put_unprintable_rows(fcinfo, table, per_segment);
 	return (Datum) 0;
 }
 
-/* queen.verify_mend(what text, bigint, bigint) returns boolean: repair one problem, if possible. */
+/* queen_internal.verify_mend(what text, bigint, bigint) returns boolean: repair one problem, if possible. */
 Datum
 queen_verify_mend(PG_FUNCTION_ARGS)
 {

@@ -91,8 +91,11 @@ queen_verify_pages(PG_FUNCTION_ARGS)
 	check_no_options(fcinfo);
 	InitMaterializedSRF(fcinfo, 0);
 	for (int i = 0; i < (int) Table::count; i++)
-		if (const Oid id = table_oid((Table) i); OidIsValid(id))
-			put_with_indexes(fcinfo, id, psprintf("queen.%s", get_rel_name(id)));
+	{
+		const Oid id = table_oid((Table) i);
+
+		put_with_indexes(fcinfo, id, psprintf("queen.%s", get_rel_name(id)));
+	}
 	return (Datum) 0;
 }
 

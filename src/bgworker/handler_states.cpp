@@ -1,5 +1,5 @@
 /*
- * handler_states.cpp: queen.stat_handlers, and the problems of handlers. See handler_states.h.
+ * handler_states.cpp: queen_internal.stat_handlers, and the problems of handlers. See handler_states.h.
  *
  * Raises. Locks: those of handlers/target.cpp. Runs in backends, also on a standby.
  */
@@ -225,7 +225,7 @@ handler_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const Qu
 
 QUEEN_FUNCTION(queen_stat_handlers)
 
-/* queen.stat_handlers(options) returns setof record */
+/* queen_internal.stat_handlers(options) returns setof record */
 Datum
 queen_stat_handlers(PG_FUNCTION_ARGS)
 {

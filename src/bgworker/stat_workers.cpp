@@ -1,5 +1,5 @@
 /*
- * stat_workers.cpp: queen.stat_workers(), what pg_stat_queen_workers shows.
+ * stat_workers.cpp: queen_internal.stat_workers(), what pg_stat_queen_workers shows.
  *
  * Raises. Locks: the registry's, shared, for copies. Runs in backends, also on a standby.
  */
@@ -70,7 +70,7 @@ put_process(FunctionCallInfo fcinfo, WorkerKind kind, const RegistryEntry *entry
 
 QUEEN_FUNCTION(queen_stat_workers)
 
-/* queen.stat_workers() returns setof record */
+/* queen_internal.stat_workers() returns setof record */
 Datum
 queen_stat_workers(PG_FUNCTION_ARGS)
 {

@@ -282,8 +282,8 @@ status_of_installation()
 	StatusItems items = {};
 
 	if (const char *older = older_catalog_version())
-		items.append({"extension", older, "New functions, indexes and repairs of rights are missing.",
-					  "Run ALTER EXTENSION queen UPDATE."});
+		items.append({"extension", older, "New functions are missing, and libraries that need them do not start.",
+					  older_catalog_hint});
 	items.append({"preload", setting_preloaded() ? "on" : "off",
 				  setting_preloaded()
 					  ? "The library is in shared_preload_libraries."
@@ -322,6 +322,12 @@ queen_status(PG_FUNCTION_ARGS)
 	if (newer != nullptr)
 	{
 		put_row(fcinfo, {"library", "too old", newer, newer_catalog_hint});
+		return (Datum) 0;
+	}
+	if (const char *older = older_catalog_version(); older != nullptr && !tables_are_served())
+	{
+		put_row(fcinfo, {"extension", older, "The library cannot use these tables. Calls fail, and workers are idle.",
+						 older_catalog_hint});
 		return (Datum) 0;
 	}
 

@@ -1,7 +1,7 @@
 /*
  * dequeue_any.cpp: queen.dequeue_any.
  *
- * Raises. Locks: see workqueue/take/take.cpp; completing waits for rows, as queen.acknowledge does. Runs in backends.
+ * Raises. Locks: see workqueue/take/take.cpp; completing waits for rows, as queen.complete does. Runs in backends.
  */
 #include "consumer/laps.h"
 #include "consumer/queue_list.h"

@@ -22,13 +22,6 @@ namespace queen
 namespace
 {
 
-/* As a string, since some clients would round the number. */
-const char *
-server_run_text()
-{
-	return psprintf("%llx", (unsigned long long) server_run());
-}
-
 const char *
 committed_step_name(Jsonb *object)
 {
@@ -78,7 +71,7 @@ check_may_use_lease()
 	const Oid schema = get_namespace_oid("queen", false);
 	bool may = false;
 
-	for (const char *name : {"complete", "ack", "save_step", "acknowledge", "await_step", "enqueue_children"})
+	for (const char *name : {"complete", "ack", "save_step", "await_step", "enqueue_children"})
 	{
 		CatCList *functions = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
 
@@ -98,15 +91,9 @@ check_may_use_lease()
 } // namespace
 
 const char *
-own_commits_server_run()
+server_run_text()
 {
-	constexpr Oid types[] = {UUIDOID, UUIDOID, JSONBOID, JSONBOID};
-
-	return SearchSysCacheExists3(PROCNAMEARGSNSP, CStringGetDatum("check_lease"),
-								 PointerGetDatum(buildoidvector(types, lengthof(types))),
-								 ObjectIdGetDatum(get_namespace_oid("queen", false)))
-			   ? server_run_text()
-			   : nullptr;
+	return psprintf("%llx", (unsigned long long) server_run());
 }
 
 bool

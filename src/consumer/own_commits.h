@@ -12,8 +12,8 @@
 namespace queen
 {
 
-/* The field server_run of deliveries, or null if the extension is too old for queen.check_lease. */
-const char *own_commits_server_run();
+/* The field server_run of deliveries. */
+const char *server_run_text();
 
 /*
  * committed is the worker's account, which may be null; message_id is null in a log. With claims_success, a job that its

@@ -166,7 +166,7 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno)
 		call->lessee.take = 0;
 	/* a test helper's deliveries do not outlast their transaction */
 	if (take->most > 0 && !PG_ARGISNULL(0))
-		call->lessee.server_run = own_commits_server_run();
+		call->lessee.server_run = server_run_text();
 	take->batch_size = count_option(call, option_batch_size, max_pop_messages, 1);
 	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
 	take->in_order = DatumGetBool(call->options[option_in_order].value);

@@ -71,8 +71,6 @@ erase_results(Erasure *erasure, std::span<const int64> queue_ids)
 		bool more = false;
 		IndexScan scan;
 
-		if (!OidIsValid(table_oid(Table::results)))
-			return false;
 		results_open(&scan, RowExclusiveLock);
 		for (index_scan_start(&scan, {{key_from, &first}}); !more && index_scan_next(&scan);)
 		{

@@ -30,18 +30,6 @@ constexpr PartColumns dead_parts = {dead_col_message_id, dead_col_partition, dea
 constexpr PartColumns finished_parts = {finished_col_message_id, no_column, finished_col_message, finished_col_headers,
 										finished_col_payload};
 
-/* In the table, the text may follow the columns of users, and is missing before version 1.3. */
-PartColumns
-stored_timer_parts(const TimerTable *timers)
-{
-	const LateColumns late = late_columns(timers->table);
-	PartColumns parts = timer_parts;
-
-	if (timers->columns <= timer_col_message_text)
-		parts.message_text = late.count > 0 ? late.first + timer_col_message_text - late.kept_at : no_column;
-	return parts;
-}
-
 bool
 is_selected(Erasure *erasure, const PartColumns *columns, TupleTableSlot *slot)
 {
@@ -124,8 +112,6 @@ delete_message(Erasure *erasure, EraseStep *step, MessageTable *messages, const 
 	/* those of a purged log have ended already */
 	if (QueueRow queue; queue_find_by_log(row.log_id, &queue))
 		job_end(messages, &queue, &row, JobEnd::erased, row.attempts);
-
-	const PartColumns message_parts = message_part_columns();
 
 	note_erased(erasure, &message_parts, row.values, row.nulls);
 	return true;
@@ -283,7 +269,7 @@ erase_attempts(Erasure *erasure, int64 queue_id)
 void
 erase_history(Erasure *erasure, int64 queue_id)
 {
-	if (queue_id == 0 || tables_are_before_1_2())
+	if (queue_id == 0)
 		return;
 	for (const char *state : finished_states)
 		erase_finished(erasure, queue_id, name_from_cstring(state));
@@ -316,10 +302,7 @@ erase_timers(Erasure *erasure)
 		bool more;
 
 		timer_table_open(&timers, RowExclusiveLock);
-
-		const PartColumns parts = stored_timer_parts(&timers);
-
-		more = named_step(erasure, step, &timers, &parts, from, delete_timer);
+		more = named_step(erasure, step, &timers, &timer_parts, from, delete_timer);
 		timer_table_close(&timers);
 		return more;
 	});
@@ -343,8 +326,6 @@ erase_work_messages(Erasure *erasure, int64 log_id, int64 queue_id)
 		if (last == core::Uuid{} && index_scan_first(&scan, {{key_from, &first}}, BackwardScanDirection))
 			last = uuid_from_datum(slot_datum(scan.slot, message_col_id));
 		index_scan_start(&scan, {{key_from, &first}, {key_up_to, &last}});
-
-		const PartColumns message_parts = message_part_columns();
 
 		while (!more && index_scan_next(&scan))
 		{

@@ -159,8 +159,7 @@ store(ErasePass *pass, const IndexScan *scan, const LocalArray<Rewrite> &rewrite
 			return;
 		}
 		Assert(holds_partition_lock(pass->partition_id));
-		update_row(scan->table, rewrite.tid, known_column_count(Table::log_segments), rewrite.row.values,
-				   rewrite.row.nulls);
+		update_row(scan->table, rewrite.tid, segment_cols, rewrite.row.values, rewrite.row.nulls);
 		pass->erasure->erased += rewrite.erased;
 		pass->is_rewritten = true;
 	}

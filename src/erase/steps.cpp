@@ -39,7 +39,7 @@ erase_job_steps(Erasure *erasure, int64 queue_id)
 	core::Uuid from = {};
 	core::Uuid last = {}; /* at the first step, so that workers cannot keep the scan going */
 
-	if (queue_id == 0 || tables_are_before_1_3())
+	if (queue_id == 0)
 		return;
 	erase_in_steps(erasure, [&](EraseStep *step) {
 		const core::Uuid first = from;

@@ -98,7 +98,6 @@ evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems 
 
 	watch->queue = row->queue;
 	watch->count_pushes = push_buffer_count;
-	watch->options = step_options_read(row->step_options);
 	if (is_single_job && items[0].has_steps)
 		watch->unreached =
 			wait_that_woke(steps_of_job({target->queue.queue_id, uuid_from_datum(UUIDPGetDatum(&items[0].id))}));

@@ -17,7 +17,7 @@ namespace queen
 namespace
 {
 
-constexpr int handler_col_step_options = 14; /* since version 1.4 */
+constexpr int handler_col_step_options = 14; /* unused; dumps of 1.4 name it */
 constexpr int handler_columns = 15;
 
 HandlerRow
@@ -29,7 +29,7 @@ row_of(TupleTableSlot *slot)
 	const auto next = [&] { return values[column++]; };
 	const auto string = [&] { return TextDatumGetCString(next()); };
 
-	read_known_columns(Table::handlers, slot, handler_columns, values, nulls);
+	read_columns(slot, handler_columns, values, nulls);
 	return {.tenant = *DatumGetUUIDP(next()),
 			.queue = string(),
 			.group = string(),
@@ -44,7 +44,6 @@ row_of(TupleTableSlot *slot)
 			.max_messages = DatumGetInt32(next()),
 			.timeout = DatumGetInt64(next()),
 			.declared_at = DatumGetTimestampTz(next()),
-			.step_options = nulls[handler_col_step_options] ? nullptr : DatumGetJsonbPCopy(next()),
 			.tid = slot->tts_tid};
 }
 
@@ -54,8 +53,6 @@ read_rows(IndexKeys keys)
 	LocalArray<HandlerRow> rows = {};
 	IndexScan scan;
 
-	if (tables_are_before_1_3())
-		return rows;
 	index_scan_open(&scan, Table::handlers, {1, 2, 3}, AccessShareLock);
 	for (index_scan_start(&scan, keys); index_scan_next(&scan);)
 		rows.append(row_of(scan.slot));
@@ -95,34 +92,21 @@ void
 handler_store(const HandlerRow *row)
 {
 	const auto string = [](const char *value) { return CStringGetTextDatum(value); };
-	const Datum values[handler_columns] = {UUIDPGetDatum(&row->tenant),
-										   string(row->queue),
-										   string(row->group),
-										   Int64GetDatum(row->id),
-										   string(row->schema),
-										   string(row->function),
-										   string(row->argument),
-										   string(row->owner),
-										   string(row->role),
-										   string(row->search_path),
-										   Int32GetDatum(row->workers),
-										   Int32GetDatum(row->max_messages),
-										   Int64GetDatum(row->timeout),
-										   TimestampTzGetDatum(row->declared_at),
-										   PointerGetDatum(row->step_options)};
+	const Datum values[handler_columns] = {UUIDPGetDatum(&row->tenant), string(row->queue),
+										   string(row->group),			Int64GetDatum(row->id),
+										   string(row->schema),			string(row->function),
+										   string(row->argument),		string(row->owner),
+										   string(row->role),			string(row->search_path),
+										   Int32GetDatum(row->workers), Int32GetDatum(row->max_messages),
+										   Int64GetDatum(row->timeout), TimestampTzGetDatum(row->declared_at)};
 	bool nulls[handler_columns] = {};
 	Relation table = open_table(Table::handlers, RowExclusiveLock);
-	const int columns = known_column_count(Table::handlers);
 
-	nulls[handler_col_step_options] = row->step_options == nullptr;
-	if (row->step_options != nullptr && columns < handler_columns && late_columns(table).count == 0)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("these options of a handler need version 1.4 of extension \"queen\""),
-						errhint("Run ALTER EXTENSION queen UPDATE.")));
+	nulls[handler_col_step_options] = true;
 	if (row->tid.ip_posid != InvalidOffsetNumber)
-		update_row(table, row->tid, columns, values, nulls);
+		update_row(table, row->tid, handler_columns, values, nulls);
 	else
-		insert_row(table, columns, values, nulls);
+		insert_row(table, handler_columns, values, nulls);
 	CacheInvalidateRelcache(table);
 	table_close(table, NoLock);
 	handlers_note_change();

@@ -26,7 +26,6 @@ struct HandlerRow
 	int32 max_messages;
 	int64 timeout; /* 0: not chosen */
 	TimestampTz declared_at;
-	Jsonb *step_options; /* of workqueue/flows/step_options.h; may be null */
 	ItemPointerData tid;
 
 	bool

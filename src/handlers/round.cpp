@@ -15,6 +15,7 @@
 #include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
 #include "server/calls/errors.h"
+#include "server/calls/sql_call.h"
 #include "server/clock.h"
 #include "server/processes/handler_slots.h"
 #include "server/processes/loading.h"
@@ -136,6 +137,26 @@ is_still_current(HandlerRun *run)
 	return true;
 }
 
+/*
+ * A queue or group lacks a handler's retries if it is newer than the declaration, or that was made by a version before
+ * 2.0. Store them as a worker would. This does not wait: after a failure, the next round tries again.
+ */
+void
+store_missing_retries(const HandlerRow *row, HandlerTarget *target)
+{
+	if ((row->is_of_log() ? target->group.library_defaults : queue_extra(&target->queue, library_extra)) != nullptr)
+		return;
+	(void) try_without_waiting([&] {
+		(void) sql_call(
+			"SELECT queen.worker_declare(NULL, pg_catalog.jsonb_build_object('defaults', 'unlimited', 'sources',"
+			" ARRAY[pg_catalog.jsonb_build_object('queue', $1, 'group', $2)]))",
+			{{TEXTOID, CStringGetTextDatum(row->queue)},
+			 {TEXTOID, row->is_of_log() ? CStringGetTextDatum(row->group) : 0}});
+	});
+	CommandCounterIncrement();
+	target->has_queue = queue_find(&row->tenant, name_from_cstring(row->queue), &target->queue);
+}
+
 /* Returns false if the handler may not run. */
 bool
 take(Round *round)
@@ -150,6 +171,8 @@ take(Round *round)
 	round->leased_at = monotonic_now();
 	if (checks_tenant)
 		run->tenant_checked_at = round->leased_at;
+	if (round->target.has_queue)
+		store_missing_retries(row, &round->target);
 	if (!round->target.has_queue || round->target.is_paused)
 		return true;
 	round->timeout = timeout_of(run, &round->target.queue);
@@ -290,29 +313,6 @@ explain_timeout(const Round *round, ErrorData *error)
 	error->hint = pstrdup("Declare it with a longer timeout, up to queen.max_handler_timeout.");
 }
 
-/* Once in each process, if nobody has chosen the retries that this message has used up. */
-void
-warn_of_short_retries(const Round *round, const BatchItem &item)
-{
-	static constinit bool has_warned = false;
-	const QueueRow *queue = &round->target.queue;
-	const bool is_log = queue->kind == QueueKind::log;
-	const auto options = {"max_deliveries", "max_delivery_attempts", "retry_delay", "retry_delay_base",
-						  "retry_delay_max"};
-
-	if (item.attempt < (is_log ? queue->options.max_deliveries : queue->options.max_delivery_attempts) ||
-		(is_log ? round->target.group.library_defaults : queue_extra(queue, library_extra)) != nullptr ||
-		std::ranges::any_of(options, [&](const char *name) { return queue_option_is_set(queue, name); }) ||
-		std::exchange(has_warned, true))
-		return;
-	ereport(
-		WARNING,
-		(errcode(ERRCODE_WARNING),
-		 errmsg("a message of queue \"%s\" has used up the default retries of about 15 seconds", round->run->row.queue),
-		 errhint(
-			 "To retry for days, declare the handler with the option \"defaults\": \"1.4\" or \"retries\": \"standard\".")));
-}
-
 void
 fail(Round *round, BatchItems item, ErrorData *error)
 {
@@ -324,7 +324,6 @@ fail(Round *round, BatchItems item, ErrorData *error)
 	round->has_failed = true;
 	ereport(WARNING, (errcode(error->sqlerrcode), errmsg("handler %s of queue \"%s\" failed: %s",
 														 handler_function_text(row), row->queue, error->message)));
-	warn_of_short_retries(round, item[0]);
 }
 
 /* Give back these items and those after them, since the error is not theirs. */

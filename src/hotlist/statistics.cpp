@@ -1,5 +1,5 @@
 /*
- * statistics.cpp: what the views of the hot-list show: queen.stat_hotlist, stat_hotlist_pool, and their reset.
+ * statistics.cpp: what the views of the hot-list show: queen_internal.stat_hotlist, stat_hotlist_pool, and their reset.
  *
  * Raises. Locks: the pool's, in the core, for a ring's oldest candidate. Runs in backends, also on a standby.
  */
@@ -90,7 +90,7 @@ QUEEN_FUNCTION(queen_stat_hotlist)
 QUEEN_FUNCTION(queen_stat_hotlist_pool)
 QUEEN_FUNCTION(queen_reset_hotlist)
 
-/* queen.stat_hotlist() returns setof record */
+/* queen_internal.stat_hotlist() returns setof record */
 Datum
 queen_stat_hotlist(PG_FUNCTION_ARGS)
 {
@@ -108,7 +108,7 @@ queen_stat_hotlist(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* queen.stat_hotlist_pool() returns record; null without a pool */
+/* queen_internal.stat_hotlist_pool() returns record; null without a pool */
 Datum
 queen_stat_hotlist_pool(PG_FUNCTION_ARGS)
 {

@@ -118,8 +118,7 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 	}
 	leave_note(queue->log_id, job);
 	/* even a job without steps may be about to wait for its first children */
-	if (!tables_are_before_1_3())
-		job_news_append({NewsTopic::job_cancelling, {queue->queue_id, job->id}});
+	job_news_append({NewsTopic::job_cancelling, {queue->queue_id, job->id}});
 	handler_note_cancellation(row->tag.worker);
 	message_leave(&reader->messages, row, queue->queue_id);
 	/* a consumer that has buried the job did so without seeing the note */

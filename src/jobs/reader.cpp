@@ -346,14 +346,10 @@ job_reader_open(JobReader *reader, Name queue, LOCKMODE mode, const char *hint_f
 	reader->dead = open_table(Table::dead_letters, mode);
 	reader->dead_by_id = open_index(reader->dead, {dead_col_message_id + 1}, mode, false);
 	timer_table_open(&reader->timers, mode);
-	reader->timers_by_id =
-		tables_are_before_1_2() ? nullptr : open_index(reader->timers.table, {timer_col_message_id + 1}, mode, false);
+	reader->timers_by_id = open_index(reader->timers.table, {timer_col_message_id + 1}, mode, false);
 	message_table_open(&reader->messages, mode);
-	lock_tables({Table::log_timer_rules});
-	if (!tables_are_before_1_2())
-		lock_tables({Table::finished_jobs, Table::job_attempts});
-	if (!tables_are_before_1_3())
-		lock_tables({Table::job_steps, Table::job_links});
+	lock_tables(
+		{Table::log_timer_rules, Table::finished_jobs, Table::job_attempts, Table::job_steps, Table::job_links});
 	take_snapshot(reader);
 }
 
@@ -371,8 +367,7 @@ job_reader_close(JobReader *reader)
 	end_lookup(reader);
 	UnregisterSnapshot(reader->snapshot);
 	message_table_close(&reader->messages);
-	if (reader->timers_by_id != nullptr)
-		index_close(reader->timers_by_id, NoLock);
+	index_close(reader->timers_by_id, NoLock);
 	timer_table_close(&reader->timers);
 	index_close(reader->dead_by_id, NoLock);
 	table_close(reader->dead, NoLock);
@@ -423,15 +418,11 @@ job_find(JobReader *reader, const core::Uuid &id, Job *job)
 			job);
 	};
 	const auto open_history = [&](IndexScan *scan) { finished_open_by_id(scan, reader->snapshot); };
-	/* older tables have no history, and only a delayed job's timer can be found there, by its key */
-	const bool is_old = reader->timers_by_id == nullptr;
 
 	return in(JobPlace::message, reader->messages.table, reader->messages.by_id, {&id}) ||
-		   (is_old ? in(JobPlace::timer, timers->table, timers->by_key,
-						{reader->tenant, reader->name, name_from_cstring(uuid_text(id))})
-				   : in(JobPlace::timer, timers->table, reader->timers_by_id, {&id})) ||
+		   in(JobPlace::timer, timers->table, reader->timers_by_id, {&id}) ||
 		   in(JobPlace::dead, reader->dead, reader->dead_by_id, {&id}) ||
-		   (!is_old && look_up(reader, JobPlace::finished, open_history, {&id}, id, job));
+		   look_up(reader, JobPlace::finished, open_history, {&id}, id, job);
 }
 
 Name

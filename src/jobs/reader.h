@@ -85,7 +85,7 @@ struct JobReader
 	TimestampTz now;
 	MessageTable messages;
 	TimerTable timers;
-	Relation timers_by_id; /* null before version 1.2 */
+	Relation timers_by_id;
 	Relation dead;
 	Relation dead_by_id;
 	IndexScan lookup; /* has the row that job_find returned last */

@@ -1,5 +1,5 @@
 /*
- * show.cpp: queen.get_job, list_jobs, count_jobs and count_messages.
+ * show.cpp: queen.get_job, list_jobs and count_jobs.
  *
  * Raises. Locks: only tables. Runs in backends, also on a standby.
  */
@@ -270,26 +270,11 @@ put_page(Showing *showing, const JobChoice *choice, ListPage *page, const WalkPo
 	job_walk_close(&walk);
 }
 
-template <typename Visit>
-void
-each_job(JobReader *reader, const JobChoice *choice, Visit visit)
-{
-	JobWalk walk;
-	Job job;
-
-	job_reader_require_queue(reader);
-	job_walk_open(&walk, reader, choice);
-	while (job_walk_next(&walk, &job))
-		visit(&job);
-	job_walk_close(&walk);
-}
-
 } // namespace
 
 QUEEN_FUNCTION(queen_get_job)
 QUEEN_FUNCTION(queen_list_jobs)
 QUEEN_FUNCTION(queen_count_jobs)
-QUEEN_FUNCTION(queen_count_messages)
 
 /* queen.get_job(queue, message_id uuid) returns setof queen.job */
 Datum
@@ -348,13 +333,19 @@ queen_count_jobs(PG_FUNCTION_ARGS)
 	int64 counts[job_state_count] = {};
 	JobChoice walked = choice;
 	JobReader reader;
+	JobWalk walk;
+	Job job;
 
 	/* only a walk through the ready jobs meets all that await their cleanup */
 	if ((choice.states & pending_ends) != 0)
 		walked.states |= state_bit(JobState::ready) | state_bit(JobState::retrying);
 	InitMaterializedSRF(fcinfo, 0);
 	job_reader_open(&reader, queue, AccessShareLock);
-	each_job(&reader, &walked, [&](const Job *job) { counts[(int) job->state]++; });
+	job_reader_require_queue(&reader);
+	job_walk_open(&walk, &reader, &walked);
+	while (job_walk_next(&walk, &job))
+		counts[(int) job.state]++;
+	job_walk_close(&walk);
 	job_reader_close(&reader);
 	for (int state = 0; state < job_state_count; state++)
 	{
@@ -365,42 +356,6 @@ queen_count_jobs(PG_FUNCTION_ARGS)
 			continue;
 		if ((choice.states & state_bit((JobState) state)) != 0)
 			put_row(fcinfo, {job_state_name((JobState) state), null_if(!is_kept && counts[state] == 0, counts[state])});
-	}
-	return (Datum) 0;
-}
-
-/* queen.count_messages(queue) returns setof (priority, ready, in_flight, exhausted, expired, oldest_at) */
-Datum
-queen_count_messages(PG_FUNCTION_ARGS)
-{
-	const Name queue = queue_argument(fcinfo, Right::consumer);
-	const JobChoice choice = {.only_messages = true};
-	struct
-	{
-		int64 in[job_state_count];
-		TimestampTz oldest_ready = DT_NOEND;
-	} counts[priority_count] = {};
-	JobReader reader;
-
-	InitMaterializedSRF(fcinfo, 0);
-	job_reader_open(&reader, queue, AccessShareLock,
-					"queen.list_groups() and queen.lag() show the backlog of a log queue.");
-	each_job(&reader, &choice, [&](const Job *job) {
-		auto *of = &counts[job->priority - priority_low];
-
-		of->in[(int) job->state]++;
-		if (job->state == JobState::ready)
-			of->oldest_ready = Min(of->oldest_ready, job->enqueued_at);
-	});
-	job_reader_close(&reader);
-	for (int16 priority = priority_high; priority >= priority_low; priority--)
-	{
-		const auto *of = &counts[priority - priority_low];
-		const auto in = [&](JobState state) { return of->in[(int) state]; };
-
-		put_row(fcinfo, {priority_text(priority), in(JobState::ready),
-						 in(JobState::running) + in(JobState::retrying) + in(JobState::scheduled), in(JobState::dead),
-						 in(JobState::expired), time_cell(of->oldest_ready)});
 	}
 	return (Datum) 0;
 }

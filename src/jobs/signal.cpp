@@ -6,6 +6,7 @@
  */
 #include <utility>
 
+#include "jobs/bare_keys.h"
 #include "jobs/steering.h"
 #include "queue/node.h"
 #include "server/calls/json_fields.h"
@@ -85,7 +86,7 @@ notice_other_wait(const JobRef &job, const char *awaited, const char *sent)
 					  !std::exchange(has_noticed, true))
 		ereport(NOTICE, (errmsg("the job waits for the signal \"%s\", not \"%s\"", step_name_shown(awaited), sent),
 						 errdetail("The signal is kept, and the job goes on waiting."),
-						 errhint("With the defaults of version 1.4, any signal wakes a job.")));
+						 errhint("Any signal wakes a job that has begun its wait without \"wake_on\": \"step\".")));
 }
 
 /* Closes the reader. */
@@ -145,6 +146,11 @@ find_key_holder(JobReader *reader, Name dedup_key, core::Uuid *id)
 	job_reader_require_queue(reader);
 	if (reader->has_queue && !within_flush_timeout(find))
 		raise_dedup_key_locked(dedup_key, reader->queue.name);
+	if (JobKey bare; !found && reader->has_queue && bare_key_find(&reader->queue, dedup_key, {}, &bare))
+	{
+		*id = bare.id;
+		return true;
+	}
 	return found;
 }
 

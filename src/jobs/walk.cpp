@@ -71,7 +71,7 @@ constexpr int stretch_count = lengthof(stretches);
 /* in the order of JobPlace */
 constexpr PartColumns parts[] = {
 	{timer_col_message_id, no_column, timer_col_message, timer_col_headers, timer_col_payload},
-	{}, /* message_part_columns */
+	message_parts,
 	{dead_col_message_id, no_column, dead_col_message, dead_col_headers, dead_col_payload},
 	{finished_col_message_id, no_column, finished_col_message, finished_col_headers, finished_col_payload},
 };
@@ -168,7 +168,7 @@ bounds_of(JobWalk *walk, const Stretch *stretch)
 	if (!walk->reader->has_queue && stretch->range != Range::timers && stretch->range != Range::dead_before_queue)
 		return no_keys;
 	if (stretch->range > Range::open)
-		return wants(walk, stretch->state) && !walk->choice->only_messages ? Bounds{} : no_keys;
+		return wants(walk, stretch->state) ? Bounds{} : no_keys;
 	return priority == 0 || priority == stretch->priority ? bounds_of_messages(walk, stretch->range) : no_keys;
 }
 
@@ -437,7 +437,7 @@ examine(JobWalk *walk, Job *job)
 	const Stretch *stretch = &stretches[walk->stretch];
 	const JobPlace place = place_of(stretch->range);
 	const JobChoice *choice = walk->choice;
-	const PartColumns columns = place == JobPlace::message ? message_part_columns() : parts[(int) place];
+	const PartColumns columns = parts[(int) place];
 	TupleTableSlot *slot = walk->scan.slot;
 
 	if (uint32 *priorities = key_priorities_of(walk, stretch->range))
@@ -505,7 +505,7 @@ job_walk_open(JobWalk *walk, JobReader *reader, const JobChoice *choice, ListPag
 	walk->per_job = AllocSetContextCreate(CurrentMemoryContext, "queen job", ALLOCSET_DEFAULT_SIZES);
 	for (int64 &key : walk->read_from)
 		key = PG_INT64_MAX;
-	if (choice->filter.key != nullptr && !tables_are_of_1_0())
+	if (choice->filter.key != nullptr)
 		walk->key_hash = key_hash_of(name_from_cstring(choice->filter.key));
 	walk->has_expired =
 		reader->has_queue && wants(walk, JobState::expired) && !wants(walk, JobState::ready) && has_expired(reader);

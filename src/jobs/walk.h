@@ -37,7 +37,6 @@ struct JobChoice
 	const text *error; /* a part of the last error; null: any */
 	bool oldest_first; /* among those that have ended */
 	bool may_skip; /* start at the marks if many dead entries lie below them, and miss jobs that others have locked */
-	bool only_messages;
 };
 
 /* The last row that a walk has examined. Users can pass any numbers. */

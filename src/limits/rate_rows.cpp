@@ -191,12 +191,6 @@ drop_copies(Deliveries *rows)
 const TransactionParticipant rate_rows_participant = {
 	nullptr, nullptr, rate_rows_ended, nullptr, kept_array_sub_committed<row_notes>, kept_array_sub_aborted<row_notes>};
 
-bool
-has_key_indexes()
-{
-	return OidIsValid(get_relname_relid("recent_deliveries_key_idx", get_namespace_oid("queen", false)));
-}
-
 int64
 rate_rows_draw_serials()
 {
@@ -213,7 +207,7 @@ bool
 rate_rows_read(const ledger::ScopeId &scope, int64 key, TimestampTz after, Deliveries *deliveries, int64 most)
 {
 	Relation table = open_table(Table::recent_deliveries, AccessShareLock);
-	const bool by_key = key != ledger::no_key && has_key_indexes();
+	const bool by_key = key != ledger::no_key;
 	Relation index =
 		by_key ? open_index(table, {col_queue_id + 1, col_key_hash + 1, col_delivered_at + 1}, AccessShareLock, false)
 			   : open_index(table, {col_queue_id + 1, col_group_id + 1, col_expires_at + 1, col_serial + 1},

@@ -16,9 +16,6 @@ using Deliveries = LocalArray<ledger::StoredDelivery>;
 /* The commit of rows frees their unstored entries in the ledger. */
 extern const TransactionParticipant rate_rows_participant;
 
-/* Tables of version 1.1 lack the indexes that find the deliveries and the leases of one key. */
-bool has_key_indexes();
-
 /* The first of more serials than a call has deliveries. */
 int64 rate_rows_draw_serials();
 

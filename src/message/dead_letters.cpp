@@ -23,7 +23,7 @@ dead_letter_insert(Datum *values, bool *nulls)
 	nulls[dead_col_dead_id] = false;
 	values[dead_col_dead_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 	nulls[dead_col_dead_at] = false;
-	insert_row(table, known_column_count(Table::dead_letters), values, nulls);
+	insert_row(table, dead_cols, values, nulls);
 	table_close(table, NoLock);
 }
 
@@ -33,7 +33,7 @@ dead_dedup_hash(TupleTableSlot *slot)
 	Datum values[dead_cols];
 	bool nulls[dead_cols];
 
-	read_known_columns(Table::dead_letters, slot, dead_cols, values, nulls);
+	read_columns(slot, dead_cols, values, nulls);
 	return uuid_or_nil(values, nulls, dead_col_dedup_hash);
 }
 
@@ -43,7 +43,7 @@ dead_flow(TupleTableSlot *slot)
 	Datum values[dead_cols];
 	bool nulls[dead_cols];
 
-	read_known_columns(Table::dead_letters, slot, dead_cols, values, nulls);
+	read_columns(slot, dead_cols, values, nulls);
 	return DatumGetInt16(nulls[dead_col_flow] ? 0 : values[dead_col_flow]);
 }
 
@@ -79,8 +79,7 @@ static bool
 is_chosen(const DeadChoice *choice, TupleTableSlot *slot)
 {
 	return dead_is_of(slot, choice->queue_id, choice->tenant, choice->queue) &&
-		   (!choice->has_group || text_is(slot, dead_col_consumer_group, choice->group)) &&
-		   (!choice->without_group || slot_attisnull(slot, dead_col_consumer_group + 1));
+		   (!choice->has_group || text_is(slot, dead_col_consumer_group, choice->group));
 }
 
 /* Advance to the next chosen letter. */
@@ -123,6 +122,8 @@ next_of_ids(DeadScan *scan)
 {
 	const DeadChoice *choice = scan->choice;
 
+	while (scan->at < choice->id_count && choice->ids[scan->at] <= choice->after)
+		scan->at++;
 	for (; scan->at < choice->id_count; scan->at++)
 		for (int i = 0; i < scan->stream_count; i++)
 		{

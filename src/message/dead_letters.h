@@ -38,7 +38,7 @@ enum DeadColumn : int
 	dead_col_dead_at,
 	dead_col_timer_key,
 	dead_col_priority,
-	dead_col_dedup_hash, /* this and the next one since version 1.3 */
+	dead_col_dedup_hash,
 	dead_col_flow,
 	dead_cols,
 };
@@ -63,8 +63,7 @@ struct DeadChoice
 	bool has_ids;
 	const int64 *ids; /* ascending, each once */
 	int id_count;
-	int64 after;		/* without ids: only greater dead_ids */
-	bool without_group; /* only those of timers and work queues */
+	int64 after; /* only greater dead_ids */
 };
 
 /* Does the letter in the slot belong to this queue? */

@@ -114,8 +114,8 @@ checked_id_suffix(Name given)
 }
 
 /*
- * Released functions cannot gain arguments, so later criteria are members of headers. One that is null stays there, and
- * selects nothing: it may be a variable that was not set.
+ * Some criteria are passed as members of headers. One that is null stays there, and selects nothing: it may be a
+ * variable that was not set.
  */
 void
 take_computed_headers(Filter *filter, bool has_errors)

@@ -7,6 +7,7 @@
 #define QUEEN_MESSAGE_WORKER_DELIVERIES_H
 
 #include "message/delivery_tag.h"
+#include "message/updated_at.h"
 #include "queue/queues.h"
 #include "server/calls/json_writer.h"
 
@@ -86,6 +87,7 @@ struct WorkerDeliveries
 	int64 log_messages;
 	bool has_lone_retry; /* of a log's message, after which the call takes no more */
 	bool has_last_attempt;
+	uint64 updated_at;	   /* 0 until a delivery needs it */
 	FunctionCallInfo rows; /* without out, jobs go there, as from queen.dequeue */
 	Size row_bytes;		   /* the content of those, or of the rows of a log */
 };
@@ -106,6 +108,15 @@ new_delivery_tag(WorkerDeliveries *deliveries, int32 crashes, bool is_last_attem
 		return {.unreported = crashes + 1};
 	deliveries->has_last_attempt |= is_last_attempt;
 	return {deliveries->lessee->key, deliveries->lessee->take, crashes + 1};
+}
+
+/* For the field before_update. first_id is the message's idempotency key. */
+inline bool
+worker_delivery_is_before_update(WorkerDeliveries *deliveries, const core::Uuid &first_id)
+{
+	if (deliveries->updated_at == 0)
+		deliveries->updated_at = updated_at_millis();
+	return core::uuid7_millis(first_id) < deliveries->updated_at;
 }
 
 /* Begin a delivery's object with the fields that both kinds have. The caller adds the others, and closes it. */

@@ -255,7 +255,7 @@ QUEEN_FUNCTION(queen_list_blocked)
 QUEEN_FUNCTION(queen_stat_blocked)
 
 /*
- * queen.stat_blocked() returns setof (tenant, queue, partition, consumer_group, msg_offset, reason, attempts,
+ * queen_internal.stat_blocked() returns setof (tenant, queue, partition, consumer_group, msg_offset, reason, attempts,
  * blocked_until, error, blocking_xid)
  */
 Datum

@@ -170,7 +170,7 @@ examine_rule(const RuleCase &rule, const RuleRow *row)
 void
 cron_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const char *queue, LocalArray<Problem> *problems)
 {
-	if (!OidIsValid(table_oid(Table::cron_runs)) || !try_to_read({Table::cron_runs}))
+	if (!try_to_read({Table::cron_runs}))
 		return;
 
 	const LocalArray<TimerName> names = cron_rules_with_open_runs(tenant, queue, max_examined_rules, nullptr);

@@ -96,7 +96,7 @@ dismissals_read()
 	Dismissals found = {};
 	IndexScan scan;
 
-	if (!OidIsValid(table_oid(Table::dismissals)) || !try_to_read({Table::dismissals}))
+	if (!try_to_read({Table::dismissals}))
 		return found;
 	open_dismissals(&scan, AccessShareLock);
 	for (index_scan_start(&scan, {}); index_scan_next(&scan);)

@@ -1,7 +1,7 @@
 /*
  * dismissals.h: rows of queen.dismissals, the problems that somebody has seen. README.md has the rule.
  *
- * All functions raise. Before version 1.4 there are none.
+ * All functions raise.
  */
 #ifndef QUEEN_MONITOR_DISMISSALS_H
 #define QUEEN_MONITOR_DISMISSALS_H

@@ -88,7 +88,7 @@ flow_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queue
 	JobFinder finder;
 	IndexScan scan;
 
-	if (tables_are_before_1_3() || !try_to_read({Table::job_links}) || !has_dead_links() || !try_to_read_jobs())
+	if (!try_to_read({Table::job_links}) || !has_dead_links() || !try_to_read_jobs())
 		return;
 	job_finder_open(&finder);
 	links_open_dead(&scan, finder.snapshot);

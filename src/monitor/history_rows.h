@@ -1,5 +1,5 @@
 /*
- * history_rows.h: rows of queen.history. README.md has the design. All functions raise, and need the tables of 1.4.
+ * history_rows.h: rows of queen.history. README.md has the design. All functions raise.
  */
 #ifndef QUEEN_MONITOR_HISTORY_ROWS_H
 #define QUEEN_MONITOR_HISTORY_ROWS_H

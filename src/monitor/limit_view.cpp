@@ -266,7 +266,7 @@ limit_states_collect(Collection *collection)
 
 QUEEN_FUNCTION(queen_stat_limit_overflows)
 
-/* queen.stat_limit_overflows() returns integer. Unlike queen.status(), it waits for no table, so an exporter can use it. */
+/* queen_internal.stat_limit_overflows() returns integer. Unlike queen.status(), it waits for no table, so an exporter can use it. */
 Datum
 queen_stat_limit_overflows(PG_FUNCTION_ARGS)
 {

@@ -15,12 +15,9 @@ namespace queen
 const char *
 hint_for_retrying(const char *queue)
 {
-	return psprintf(
-		tables_are_before_1_3()
-			? "The jobs that will be retried are shown, with their errors, by queen.list_jobs(%s, 'retrying')."
-			: "queen.list_job_causes(%s) groups the errors of the jobs that will be retried, and "
-			  "pg_stat_queen_job_types has the figures of each type.",
-		quote_literal_cstr(queue));
+	return psprintf("queen.list_job_causes(%s) groups the errors of the jobs that will be retried, and "
+					"pg_stat_queen_job_types has the figures of each type.",
+					quote_literal_cstr(queue));
 }
 
 const char *
@@ -79,8 +76,7 @@ try_to_read(std::initializer_list<Table> tables)
 bool
 try_to_read_jobs()
 {
-	return !tables_are_before_1_3() &&
-		   try_to_read({Table::queues, Table::dead_letters, Table::messages, Table::job_steps});
+	return try_to_read({Table::queues, Table::dead_letters, Table::messages, Table::job_steps});
 }
 
 } // namespace queen

@@ -271,8 +271,7 @@ history_record(const Sample &sample, bool is_first)
 	static constinit bool has_failed = false;
 
 	/* a subscriber gets the publisher's rows, and the last of a disk is for the consumers */
-	const bool may_write =
-		OidIsValid(table_oid(Table::history)) && !tables_are_subscribed() && !disk_space(InvalidOid).is_low();
+	const bool may_write = !tables_are_subscribed() && !disk_space(InvalidOid).is_low();
 
 	/* or the next minute that is recorded would get all of it */
 	if (!may_write || setting_history_days == 0)

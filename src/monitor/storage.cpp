@@ -100,7 +100,7 @@ row_bytes(Relation table)
 
 QUEEN_FUNCTION(queen_stat_storage)
 
-/* queen.stat_storage(relation) returns (heap_bytes, toast_bytes, index_bytes, row_bytes) */
+/* queen_internal.stat_storage(relation) returns (heap_bytes, toast_bytes, index_bytes, row_bytes) */
 Datum
 queen_stat_storage(PG_FUNCTION_ARGS)
 {

@@ -2,7 +2,7 @@
  * views.cpp: the functions behind the views of queues, groups, events and the collector, and their resets.
  *
  * A row lists its values in the order of the SQL function's columns. Add columns at the end, because the library also
- * serves the functions of older versions.
+ * serves the last release's functions until the update.
  *
  * Raises. Locks: those of published.cpp and queue/event_counts.cpp. Runs in backends, also on a standby.
  */
@@ -74,7 +74,7 @@ QUEEN_FUNCTION(queen_stat_events)
 QUEEN_FUNCTION(queen_stat_events_memory)
 QUEEN_FUNCTION(queen_reset_state_stats)
 
-/* queen.stat_queue_states() returns setof record; queen.stat_queues() has its first columns */
+/* queen_internal.stat_queue_states() returns setof record */
 Datum
 queen_stat_queues(PG_FUNCTION_ARGS)
 {
@@ -139,7 +139,7 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 	return keep_visible_statistics(fcinfo);
 }
 
-/* queen.stat_group_states(queue) returns setof record; queen.stat_groups() has its first columns */
+/* queen.stat_group_states(queue) returns setof record */
 Datum
 queen_stat_groups(PG_FUNCTION_ARGS)
 {
@@ -192,7 +192,7 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 	return keep_visible_statistics(fcinfo);
 }
 
-/* queen.stat_collector() returns record */
+/* queen_internal.stat_collector() returns record */
 Datum
 queen_stat_collector(PG_FUNCTION_ARGS)
 {
@@ -217,7 +217,7 @@ queen_reset_collector(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* queen.stat_events() returns setof record */
+/* queen_internal.stat_events() returns setof record */
 Datum
 queen_stat_events(PG_FUNCTION_ARGS)
 {
@@ -236,7 +236,7 @@ queen_stat_events(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* queen.stat_events_memory() returns record; null without shared memory */
+/* queen_internal.stat_events_memory() returns record; null without shared memory */
 Datum
 queen_stat_events_memory(PG_FUNCTION_ARGS)
 {

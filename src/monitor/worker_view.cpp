@@ -1,5 +1,5 @@
 /*
- * worker_view.cpp: queen.stat_app_workers(): the roster, with what each worker holds.
+ * worker_view.cpp: queen_internal.stat_app_workers(): the roster, with what each worker holds.
  *
  * Raises. Locks: AccessShareLock on the tables of leases. Runs in backends.
  */
@@ -123,7 +123,7 @@ put_worker(FunctionCallInfo fcinfo, const RosterEntry *worker, std::span<const W
 
 QUEEN_FUNCTION(queen_stat_app_workers)
 
-/* queen.stat_app_workers() returns setof record */
+/* queen_internal.stat_app_workers() returns setof record */
 Datum
 queen_stat_app_workers(PG_FUNCTION_ARGS)
 {

@@ -73,7 +73,7 @@ hint_channel_of(const pg_uuid_t *tenant, Name queue)
 void
 read_membership(std::span<const Datum> values)
 {
-	constexpr size_t col_least_epoch = 5; /* since version 1.2 */
+	constexpr size_t col_least_epoch = 5; /* an old queen_cluster lacks it until its own update */
 
 	node.is_member = true;
 	node.number = DatumGetInt32(values[0]);

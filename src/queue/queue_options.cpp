@@ -78,35 +78,12 @@ applies(const Option &option, QueueKind kind)
 	return option.kinds != (kind == QueueKind::work ? Kinds::log : Kinds::work);
 }
 
-bool
-needs_version_1_2(const Option &option)
-{
-	return std::string_view(option.name) == "keep_finished";
-}
-
-bool
-needs_version_1_3(const Option &option)
-{
-	return std::string_view(option.name) == "worker_timeout" || std::string_view(option.name) == "time_limit";
-}
-
 /* The options for which a worker's library may have defaults of its own. */
 bool
 concerns_retries(const Option &option)
 {
 	return std::string_view(option.name).starts_with("retry_") ||
 		   std::string_view(option.name).starts_with("max_deliver");
-}
-
-/* Not all options, while the tables are those of an older version. */
-bool
-can_store(const Option &option)
-{
-	if (needs_version_1_3(option))
-		return !tables_are_before_1_3();
-	if (needs_version_1_2(option))
-		return !tables_are_before_1_2();
-	return option.storage != in_jsonb || known_column_count(Table::queues) > queue_col_more_options;
 }
 
 const char *
@@ -401,7 +378,7 @@ store(QueueRow *row, const Option &option, const JsonbValue *given)
 
 	if (option.storage != in_jsonb)
 	{
-		/* "exponential", "drop" and false are stored as null, as version 1.0 stores them */
+		/* "exponential", "drop" and false are stored as null */
 		const bool implied = option.type == Type::backoff
 								 ? value == retry_exponential
 								 : (option.type == Type::boolean || option.type == Type::on_duplicate) && value == 0;
@@ -409,17 +386,10 @@ store(QueueRow *row, const Option &option, const JsonbValue *given)
 		row->values[queue_col_first_option + option.storage] = to_column(option, value);
 		row->nulls[queue_col_first_option + option.storage] = null || implied;
 		/* the column cannot show that somebody has chosen such a value */
-		if (!tables_are_before_1_3() && ((implied && !null) || jsonb_member(more_options(row), option.name) != nullptr))
+		if ((implied && !null) || jsonb_member(more_options(row), option.name) != nullptr)
 			queue_set_extra(row, option.name, implied && !null ? "true" : nullptr);
 		return;
 	}
-	if (!can_store(option))
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("option \"%s\" needs version %s of the extension", option.name,
-							   needs_version_1_3(option)   ? "1.3"
-							   : needs_version_1_2(option) ? "1.2"
-														   : "1.1"),
-						errhint("Run ALTER EXTENSION queen UPDATE.")));
 	row->values[queue_col_more_options] =
 		JsonbPGetDatum(jsonb_with(more_options(row), option.name, null ? "null" : psprintf("%lld", (long long) value)));
 	row->nulls[queue_col_more_options] = false;
@@ -528,7 +498,7 @@ queue_options_edited(const QueueRow *row, Jsonb *options)
 	Jsonb *edited = options;
 
 	for (const Option &option : all_options)
-		if (applies(option, row->kind) && !needs_version_1_3(option) && jsonb_member(options, option.name) == nullptr)
+		if (applies(option, row->kind) && jsonb_member(options, option.name) == nullptr)
 			return options;
 	for (const Option &option : all_options)
 		if (const JsonbValue *given = jsonb_member(options, option.name);
@@ -573,7 +543,7 @@ queue_options_jsonb(const QueueRow *row)
 
 	initStringInfo(&members);
 	for (const Option &option : all_options)
-		if (applies(option, row->kind) && can_store(option))
+		if (applies(option, row->kind))
 			appendStringInfo(&members, "%s\"%s\": %s", members.len > 0 ? ", " : "", option.name,
 							 to_json(option, option.get(&row->options)));
 	return jsonb_parse(psprintf("{%s}", members.data));

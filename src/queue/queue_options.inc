@@ -4,7 +4,7 @@
  *
  * OPTION(name, kind of queue, type, default, minimum, maximum, storage, meaning)
  *
- * Types are listed in queue_options.h. The options of version 1.0 are stored in columns of queen.queues, numbered from
+ * Types are listed in queue_options.h. Some options are stored in columns of queen.queues, numbered from
  * queue_col_first_option; all later ones are in_jsonb.
  */
 OPTION(visibility_timeout, work, duration, 30 * USECS_PER_SEC, min_visibility, max_visibility, 13,

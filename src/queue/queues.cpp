@@ -48,8 +48,7 @@ queue_scan_open(IndexScan *scan, const QueueTable *queues, QueueIndex by, Snapsh
 void
 queue_row_from_slot(TupleTableSlot *slot, QueueRow *row)
 {
-	row->nulls[queue_col_more_options] = true;
-	copy_columns(slot, known_column_count(Table::queues), row->values, row->nulls);
+	copy_columns(slot, queue_cols, row->values, row->nulls);
 	row->tid = slot->tts_tid;
 	row->own = row_is_own(slot);
 	row->version = (int64) ((uint64) row_inserter(slot) << 32 | ItemPointerGetBlockNumber(&row->tid) << 10 |
@@ -262,7 +261,7 @@ insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind k
 		nulls[i] = false;
 	nulls[queue_col_paused] = false;
 	/* if another transaction was first, the caller finds its row */
-	(void) insert_row_unless_exists(queues->table, known_column_count(Table::queues), values, nulls);
+	(void) insert_row_unless_exists(queues->table, queue_cols, values, nulls);
 	xact_notes_tell_event(gate_key_of_name(own_install_id(), tenant, name.data, name.size));
 }
 
@@ -348,7 +347,7 @@ queue_write_locked(QueueTable *queues, QueueRow *row)
 	Assert(CheckRelationLockedByMe(queues->table, RowExclusiveLock, true));
 	invalidate_names(queues->table);
 	queue_tell(row->queue_id);
-	update_row(queues->table, row->tid, known_column_count(Table::queues), row->values, row->nulls);
+	update_row(queues->table, row->tid, queue_cols, row->values, row->nulls);
 }
 
 bool

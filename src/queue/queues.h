@@ -22,9 +22,9 @@ enum QueueColumn : int
 	queue_col_name,
 	queue_col_kind,
 	queue_col_created_at,
-	queue_col_first_option, /* one for each option of version 1.0 */
+	queue_col_first_option, /* one for each option that has a column */
 	queue_col_paused = queue_col_first_option + 16,
-	queue_col_more_options, /* all later options, as jsonb; since version 1.1 */
+	queue_col_more_options, /* all other options, as jsonb */
 	queue_cols,
 };
 
@@ -96,7 +96,7 @@ inline constexpr const char *hint_for_push =
 inline constexpr const char *hint_for_pop =
 	"Take messages of a work queue with queen.dequeue(), which can also wait for them.";
 inline constexpr const char *hint_for_groups =
-	"A work queue has no consumer groups or partitions; queen.count_messages() says what is in it.";
+	"A work queue has no consumer groups or partitions; queen.count_jobs() says what is in it.";
 inline constexpr const char *hint_for_seek = "A work queue has no positions: acknowledged messages are deleted.";
 
 /* Does a queue still have a log? */

@@ -94,6 +94,16 @@ report(int level, NewerCatalog newer)
 					errhint("%s", newer_catalog_hint)));
 }
 
+void
+report_older(int level, const char *version)
+{
+	ereport(level,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("extension \"queen\" has version %s, whose tables the loaded library of version %s cannot use",
+					version, library_version()),
+			 errhint("%s", older_catalog_hint)));
+}
+
 } // namespace
 
 const char *
@@ -139,6 +149,25 @@ log_newer_catalog()
 	if (newer.extension != nullptr && !logged)
 		report(LOG, newer);
 	logged = newer.extension != nullptr;
+	return logged;
+}
+
+void
+refuse_older_catalog()
+{
+	if (const char *version = older_catalog_version())
+		report_older(ERROR, version);
+}
+
+bool
+log_older_catalog()
+{
+	static constinit bool logged = false;
+	const char *version = older_catalog_version();
+
+	if (version != nullptr && !logged)
+		report_older(LOG, version);
+	logged = version != nullptr;
 	return logged;
 }
 

@@ -1,5 +1,5 @@
 /*
- * catalog_version.h: the library's version, and its refusal of extensions that are newer.
+ * catalog_version.h: the library's version, and its refusal of extensions that it cannot serve.
  *
  * An older library would ignore arguments and columns that it does not know. Both libraries link this file, and each
  * checks both extensions, because queen_cluster also calls functions of queen's library.
@@ -25,6 +25,8 @@ constexpr const char *newer_catalog_hint =
 	"Install the newer version of queen on this server. Then restart the server if the library is preloaded, or else "
 	"reconnect.";
 
+constexpr const char *older_catalog_hint = "Run ALTER EXTENSION queen UPDATE.";
+
 /* The version of queen in this database if it is older than the library, or null. */
 const char *older_catalog_version();
 
@@ -33,6 +35,10 @@ void refuse_newer_catalog();
 
 /* The same test for background workers, which then stay idle. Logs the error once instead of raising it. */
 bool log_newer_catalog();
+
+/* The same two for an older queen. Call them once its tables have proved not to fit: those of the last release do. */
+void refuse_older_catalog();
+bool log_older_catalog();
 
 } // namespace queen
 

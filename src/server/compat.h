@@ -232,6 +232,16 @@ may_execute(Oid function)
 #endif
 }
 
+inline bool
+may_use_schema(Oid schema, Oid role)
+{
+#if PG_VERSION_NUM >= 160000
+	return object_aclcheck(NamespaceRelationId, schema, role, ACL_USAGE) == ACLCHECK_OK;
+#else
+	return pg_namespace_aclcheck(schema, role, ACL_USAGE) == ACLCHECK_OK;
+#endif
+}
+
 #if PG_VERSION_NUM < 160000
 inline bool
 member_can_set_role(Oid member, Oid role)

@@ -47,7 +47,6 @@ namespace
 {
 
 constinit char *databases_text = nullptr;
-constinit bool json_message_text = false; /* only the install script reads it */
 constinit char *hotlist_trace_text = nullptr;
 constinit char *tenant_text = nullptr;
 constinit char *traceparent_text = nullptr;
@@ -314,9 +313,6 @@ settings_init()
 	define_int("queen.sleep_after", &setting_sleep_after, -1, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
 			   "Sets how long an idle database keeps its background processes.",
 			   "-1 means until another database needs them.");
-	define_bool("queen.json_message_text", &json_message_text, PGC_USERSET,
-				"Makes CREATE EXTENSION give queen.messages.message_text the type json, as in version 1.2.",
-				"Set it to restore a dump whose views need that type.");
 	define_int("queen.max_groups", &setting_max_groups, 0, INT_MAX, PGC_SUSET, 0,
 			   "Sets the maximum number of consumer groups of a queue.", "0 means no limit. Can be set for roles.");
 	define_int("queen.max_new_partitions", &setting_max_new_partitions, 0, INT_MAX, PGC_SUSET, 0,

@@ -39,15 +39,12 @@ enum RunColumn : int
 constexpr const char *run_outcome_names[] = {"sent",	"completed", "cancelled", "replaced", "dead",
 											 "expired", "discarded", "skipped",	  "missed",	  "paused"};
 
-bool
+void
 open_runs(IndexScan *scan, const TimerName &rule, LOCKMODE mode, Snapshot snapshot = nullptr)
 {
-	if (!OidIsValid(table_oid(Table::cron_runs)))
-		return false;
 	index_scan_open(scan, Table::cron_runs,
 					{run_col_tenant + 1, run_col_queue + 1, run_col_timer_key + 1, run_col_serial + 1}, mode, snapshot);
 	index_scan_start(scan, {rule.tenant, rule.queue, rule.key});
-	return true;
 }
 
 bool
@@ -169,8 +166,7 @@ cron_run_add(const TimerName &rule, CronRun run)
 	CronRun last = {};
 	IndexScan scan;
 
-	if (!open_runs(&scan, rule, RowExclusiveLock))
-		return;
+	open_runs(&scan, rule, RowExclusiveLock);
 	(void) next_older_run(&scan, &last);
 	if (run.outcome == RunOutcome::skipped && last.outcome == RunOutcome::skipped)
 	{
@@ -198,8 +194,7 @@ cron_runs_delete(const TimerName &rule)
 {
 	IndexScan scan;
 
-	if (!open_runs(&scan, rule, RowExclusiveLock))
-		return;
+	open_runs(&scan, rule, RowExclusiveLock);
 	while (index_scan_next(&scan))
 		(void) delete_row_unless_locked(scan.table, &scan.slot->tts_tid, scan.snapshot);
 	index_scan_close(&scan);
@@ -218,11 +213,12 @@ cron_run_end(const pg_uuid_t *tenant, const char *queue, Datum headers, const Cr
 	const TimerName rule = {tenant, name_from_cstring(queue), cron_header_field(header, "timer_key")};
 	IndexScan scan;
 
-	if (rule.key.size > 0 && rule.key.size <= max_name_bytes && open_runs(&scan, rule, RowExclusiveLock))
+	if (rule.key.size > 0 && rule.key.size <= max_name_bytes)
 	{
 		const EarlierIds earlier = earlier_ids(end.message_id, JsonbPGetDatum(object));
 		bool is_found = false;
 
+		open_runs(&scan, rule, RowExclusiveLock);
 		for (CronRun run; next_older_run(&scan, &run);)
 			if (!is_found && (run.message_id == end.message_id || run.message_id == earlier.previous ||
 							  run.message_id == earlier.first))
@@ -247,8 +243,7 @@ cron_runs_read(const TimerName &rule, Snapshot snapshot)
 	LocalArray<CronRun> runs = {};
 	IndexScan scan;
 
-	if (!open_runs(&scan, rule, AccessShareLock, snapshot))
-		return runs;
+	open_runs(&scan, rule, AccessShareLock, snapshot);
 	for (CronRun run; next_older_run(&scan, &run);)
 		runs.append(run);
 	index_scan_close(&scan);

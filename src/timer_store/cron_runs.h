@@ -1,7 +1,7 @@
 /*
  * cron_runs.h: rows of queen.cron_runs, the last runs of each cron rule. See src/timers/README.md.
  *
- * All functions raise, and wait for no row. Before version 1.4 there is no such table, and those of one rule do nothing.
+ * All functions raise, and wait for no row.
  */
 #ifndef QUEEN_TIMER_STORE_CRON_RUNS_H
 #define QUEEN_TIMER_STORE_CRON_RUNS_H

@@ -41,7 +41,7 @@ delayed_set_content(const TimerTable *timers, TimerRow *row, ValueForm form, Dat
 {
 	TimerColumn column = timer_content_column(form == ValueForm::bytes, form == ValueForm::text);
 
-	if (form == ValueForm::text && (timers->columns <= column || column_has_readers(timers->table, timer_col_message)))
+	if (form == ValueForm::text && column_has_readers(timers->table, timer_col_message))
 	{
 		column = timer_col_message;
 		content = JsonbPGetDatum(json_datum_to_jsonb(content));

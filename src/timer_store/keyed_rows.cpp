@@ -118,20 +118,10 @@ keyed_row_key(TupleTableSlot *slot)
 void
 keyed_row_copy(const KeyedTable *table, TupleTableSlot *slot, KeyedRow *row)
 {
-	const LateColumns late = late_columns(table->table);
-
-	Assert(table->columns + late.count <= max_named_columns);
+	Assert(table->columns <= max_named_columns);
 	row->tid = slot->tts_tid;
 	memset(row->nulls, true, sizeof(row->nulls));
 	copy_columns(slot, table->columns, row->values, row->nulls);
-	for (int i = 0; i < late.count; i++)
-	{
-		const FormData_pg_attribute *column = TupleDescAttr(slot->tts_tupleDescriptor, late.first + i);
-
-		if (!slot_attisnull(slot, late.first + i + 1))
-			keyed_row_put(row, table->columns + i,
-						  datumCopy(slot->tts_values[late.first + i], column->attbyval, column->attlen));
-	}
 }
 
 bool

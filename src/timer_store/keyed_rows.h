@@ -19,7 +19,7 @@ struct KeyedTable
 {
 	Relation table;
 	Relation by_key;
-	int columns; /* without late ones; a row's further columns are null in the tables of an older version */
+	int columns;
 };
 
 struct TimerName

@@ -99,7 +99,7 @@ void
 timer_table_open(TimerTable *timers, LOCKMODE mode)
 {
 	timers->table = open_table(Table::log_timers, mode);
-	timers->columns = known_column_count(Table::log_timers);
+	timers->columns = timer_cols;
 	timers->by_key = open_index(timers->table, {timer_col_tenant + 1, timer_col_queue + 1, timer_col_key + 1}, mode);
 	timers->by_time = open_index(timers->table, {timer_col_visible_at + 1, timer_col_message_id + 1}, mode, false);
 	timers->by_queue = open_index(
@@ -128,13 +128,8 @@ timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue
 	{
 		IndexScan scan;
 
-		if (tables_are_before_1_2())
-			named_scan_start(&scan, timers, snapshot, tenant, queue, {nullptr, 0});
-		else
-		{
-			index_scan_open(&scan, Table::log_timers, {timer_col_message_id + 1}, AccessShareLock, snapshot, false);
-			index_scan_start(&scan, {&id});
-		}
+		index_scan_open(&scan, Table::log_timers, {timer_col_message_id + 1}, AccessShareLock, snapshot, false);
+		index_scan_start(&scan, {&id});
 		while (!found && index_scan_next(&scan))
 			found = uuid_from_datum(slot_datum(scan.slot, timer_col_message_id)) == id &&
 					memcmp(DatumGetUUIDP(slot_datum(scan.slot, timer_col_tenant)), tenant, UUID_LEN) == 0 &&

@@ -32,7 +32,7 @@ enum TimerColumn : int
 	timer_col_updated_at,
 	timer_col_priority,
 	timer_col_ttl,
-	timer_col_dedup_hash, /* this and the next one since version 1.3 */
+	timer_col_dedup_hash,
 	timer_col_message_text,
 	timer_cols,
 };
@@ -102,14 +102,14 @@ timer_message_read(TupleTableSlot *slot, TimerMessage *message)
 {
 	TimerRow row;
 
-	read_known_columns(Table::log_timers, slot, timer_cols, row.values, row.nulls);
+	read_columns(slot, timer_cols, row.values, row.nulls);
 	timer_message_read(row.values, row.nulls, message);
 }
 
 void timer_table_open(TimerTable *timers, LOCKMODE mode);
 void timer_table_close(TimerTable *timers);
 
-/* Find a queue's timer by its message id. Before version 1.2 that scans all of them, unless the id is also the key. */
+/* Find a queue's timer by its message id. */
 bool timer_find_message(const TimerTable *timers, const pg_uuid_t *tenant, Name queue, const core::Uuid &id,
 						TimerRow *row);
 

@@ -15,7 +15,7 @@ void
 rule_table_open(RuleTable *rules, LOCKMODE mode)
 {
 	rules->table = open_table(Table::log_timer_rules, mode);
-	rules->columns = known_column_count(Table::log_timer_rules);
+	rules->columns = rule_cols;
 	rules->by_key = open_index(rules->table, {rule_col_tenant + 1, rule_col_queue + 1, rule_col_key + 1}, mode);
 }
 

@@ -26,7 +26,7 @@ enum RuleColumn : int
 	rule_col_last_at,
 	rule_col_created_at,
 	rule_col_updated_at,
-	rule_col_payload, /* this and the following ones since version 1.2 */
+	rule_col_payload,
 	rule_col_options,
 	rule_col_last_id,
 	rule_col_ahead,

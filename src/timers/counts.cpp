@@ -1,5 +1,5 @@
 /*
- * counts.cpp: the outcomes of timers, queen.stat_timers() and queen.reset_timer_stats(). See counts.h.
+ * counts.cpp: the outcomes of timers, queen_internal.stat_timers() and queen.reset_timer_stats(). See counts.h.
  *
  * Raises, but never at the end of a transaction. Locks: one LWLock, for one step per timer of a batch. Laid out in the
  * postmaster; written by the pulse and by queen.fire_timers(), read by backends.
@@ -186,7 +186,7 @@ timer_counts_note(const DueTimer *timers, int count, TimerEnd end)
 QUEEN_FUNCTION(queen_stat_timers)
 QUEEN_FUNCTION(queen_reset_timer_stats)
 
-/* queen.stat_timers() returns setof record */
+/* queen_internal.stat_timers() returns setof record */
 Datum
 queen_stat_timers(PG_FUNCTION_ARGS)
 {

@@ -2,7 +2,7 @@
  * cron.cpp: the functions that declare, pause, delete and list cron rules, and their repair for queen.verify.
  *
  * Raises. Locks: a rule's row, then its occurrence's, to the end of the transaction; README.md describes the waits.
- * Runs in backends, list_crons also on a standby.
+ * Runs in backends, list_cron_rules also on a standby.
  */
 #include "log/push/push_message.h"
 #include "message/headers.h"
@@ -11,6 +11,7 @@
 #include "queue/queues.h"
 #include "queue/quotas.h"
 #include "server/calls/call_site.h"
+#include "server/calls/dropped_functions.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/guards.h"
@@ -30,7 +31,7 @@ namespace
 
 constexpr int64 max_rows = 100000;
 
-/* The arguments that declare_cron has after those of schedule_cron. */
+/* The last arguments of declare_cron. */
 constexpr int options_arg = 9;
 constexpr int payload_arg = 10;
 
@@ -90,20 +91,13 @@ misfire_argument(FunctionCallInfo fcinfo, int argno)
 	return PG_GETARG_TEXT_PP(argno);
 }
 
-/* schedule_cron does not know options, and leaves those of a rule as they are. */
-bool
-takes_options(FunctionCallInfo fcinfo)
-{
-	return PG_NARGS() > options_arg;
-}
-
 void
 content_arguments(FunctionCallInfo fcinfo, RuleRow *row)
 {
 	const bool raw = has_argument(fcinfo, payload_arg);
 
 	if (PG_ARGISNULL(3) && !raw)
-		raise_null_argument(takes_options(fcinfo) ? "message or payload" : "message");
+		raise_null_argument("message or payload");
 	if (!PG_ARGISNULL(3) && raw)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("both message and payload are given"),
 						errhint("Specify either JSON or bytes.")));
@@ -113,21 +107,12 @@ content_arguments(FunctionCallInfo fcinfo, RuleRow *row)
 
 /* The rule has a key or options. Its first message would create a missing queue as a log queue. */
 void
-require_work_queue(FunctionCallInfo fcinfo, const TimerName *name)
+require_work_queue(const TimerName *name)
 {
 	QueueRow queue;
 
-	if (takes_options(fcinfo))
-	{
-		if (!work_queue_declare(name->queue, "Leave out key and options, which are for work queues.", &queue))
-			raise_unknown_queue(name->queue);
-	}
-	else if (queue_find(name->tenant, name->queue, &queue))
-		queue_check_kind(&queue, QueueKind::work, "Leave out key, which is for work queues.");
-	else
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", name_to_cstring(name->queue)),
-				 errhint("A cron rule with a key needs a work queue. Create it with queen.declare_queue().")));
+	if (!work_queue_declare(name->queue, "Leave out key and options, which are for work queues.", &queue))
+		raise_unknown_queue(name->queue);
 }
 
 /* The option is copied into the headers, where queen.job_type and the filters look for it. */
@@ -160,7 +145,7 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	if (Jsonb *options = rule_options_argument(fcinfo, options_arg))
 		keyed_row_put(row, rule_col_options, JsonbPGetDatum(options));
 	if (has_argument(fcinfo, 8) || !row->nulls[rule_col_options])
-		require_work_queue(fcinfo, name);
+		require_work_queue(name);
 
 	const bool exists = queue_find(name->tenant, name->queue, &queue);
 
@@ -256,8 +241,7 @@ pair_write(CronRows *pair, RuleRow *row, bool exists, TimestampTz next)
 }
 
 TimerVerdict
-schedule_rule(CronRows *pair, RuleRow *row, bool keep_options, const Recurrence *recurrence, TimestampTz first,
-			  TimestampTz *next)
+schedule_rule(CronRows *pair, RuleRow *row, const Recurrence *recurrence, TimestampTz first, TimestampTz *next)
 {
 	const RuleRow fresh = *row;
 
@@ -268,12 +252,6 @@ schedule_rule(CronRows *pair, RuleRow *row, bool keep_options, const Recurrence 
 		if (lock == TimerLock::held)
 			return TimerVerdict::too_late;
 		*row = fresh;
-		if (lock == TimerLock::locked && keep_options)
-		{
-			keep_column(&pair->rule, row, rule_col_options);
-			apply_type(row);
-			check_size(row, first);
-		}
 		*next = lock == TimerLock::locked ? keep_phase(&pair->rule, row, recurrence, first) : first;
 		/* applications declare their rules at each start, which must not undo a pause */
 		if (lock == TimerLock::locked && pair->rule.nulls[rule_col_next_at])
@@ -330,7 +308,6 @@ set_paused(FunctionCallInfo fcinfo, bool paused)
 	return !exists ? "absent" : !changes ? "kept" : paused ? "paused" : "resumed";
 }
 
-/* A row of list_cron_rules, or of list_crons, which ends with the headers. */
 void
 put_rule(FunctionCallInfo fcinfo, const RuleRow *rule, const TimerRow *timer)
 {
@@ -356,8 +333,8 @@ QUEEN_FUNCTION(queen_list_crons)
 QUEEN_FUNCTION(queen_verify_mend_rule)
 
 /*
- * queen.schedule_cron(queue, timer_key, cron, message jsonb, timezone, misfire, partition, headers, key) returns
- * (verdict, next_at), and queen.declare_cron, which also takes options and payload
+ * queen.declare_cron(queue, timer_key, cron, message jsonb, timezone, misfire, partition, headers, key, options,
+ * payload) returns (verdict, next_at)
  */
 Datum
 queen_schedule_cron(PG_FUNCTION_ARGS)
@@ -371,7 +348,10 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 	RuleRow row;
 	CronRows pair;
 
-	guard_write(takes_options(fcinfo) ? "queen.declare_cron()" : "queen.schedule_cron()");
+	/* until the update from 1.4, queen.schedule_cron has this symbol too */
+	if (PG_NARGS() <= payload_arg)
+		raise_dropped_function(fcinfo);
+	guard_write("queen.declare_cron()");
 	name = timer_name_arguments(fcinfo, Right::producer);
 	rule_arguments(fcinfo, &name, now, &row, &recurrence);
 	if (!recurrence_next(&recurrence, now, &first))
@@ -384,7 +364,7 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 	warn_of_future_log(&name, &row);
 	reserve_queue(name.tenant, name.queue, QueueKind::log);
 	pair_open(&pair, &name);
-	verdict = schedule_rule(&pair, &row, !takes_options(fcinfo), &recurrence, first, &next);
+	verdict = schedule_rule(&pair, &row, &recurrence, first, &next);
 	pair_close(&pair);
 	return timer_verdict_record(fcinfo, verdict, TimestampTzGetDatum(next), next == DT_NOEND);
 }
@@ -428,14 +408,15 @@ queen_unschedule_cron(PG_FUNCTION_ARGS)
 	return timer_cancel_verdict(lock);
 }
 
-/* queen.list_crons(queue, after_key, max_rows), and list_cron_rules, return setof record */
+/* queen.list_cron_rules(queue, after_key, max_rows) returns setof record */
 Datum
 queen_list_crons(PG_FUNCTION_ARGS)
 {
-	/* a function has one right, and the older one has stayed an admin's */
-	const char *function = get_func_name(fcinfo->flinfo->fn_oid);
-	const bool is_older = function == nullptr || strcmp(function, "list_crons") == 0;
-	const Name queue = queue_argument(fcinfo, is_older ? Right::admin : Right::producer);
+	/* until the update from 1.4, queen.list_crons has this symbol too */
+	if (const char *name = get_func_name(fcinfo->flinfo->fn_oid); name != nullptr && strcmp(name, "list_crons") == 0)
+		raise_dropped_function(fcinfo);
+
+	const Name queue = queue_argument(fcinfo, Right::producer);
 	const Name after = PG_ARGISNULL(1) ? Name{nullptr, 0} : name_argument(fcinfo, 1, "after_key");
 	int64 left = count_argument(fcinfo, 2, "max_rows", 1, max_rows);
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen rule", ALLOCSET_DEFAULT_SIZES);
@@ -479,7 +460,7 @@ queen_list_crons(PG_FUNCTION_ARGS)
 }
 
 /*
- * queen.verify_mend_rule(tenant uuid, queue text, timer_key text) returns boolean
+ * queen_internal.verify_mend_rule(tenant uuid, queue text, timer_key text) returns boolean
  *
  * Restores a rule's missing occurrence, or deletes an occurrence without a rule. Returns false if neither applies, or a
  * fire holds them.

@@ -144,7 +144,7 @@ size_of(TupleTableSlot *slot)
 	Size size = 0;
 	TimerRow row;
 
-	read_known_columns(Table::log_timers, slot, timer_cols, row.values, row.nulls);
+	read_columns(slot, timer_cols, row.values, row.nulls);
 	for (TimerColumn column : {timer_col_message, timer_col_message_text, timer_col_payload, timer_col_headers})
 		if (!row.nulls[column])
 			size += toast_raw_datum_size(row.values[column]);

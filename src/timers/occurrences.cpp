@@ -2,7 +2,7 @@
  * occurrences.cpp: due occurrences of rules. See occurrences.h and README.md.
  *
  * Raises. Locks: the rule's row, then the occurrence's, both without waiting. Runs in the pulse and in
- * fire_timers(); queen.schedule_cron() uses it to build rows. run_job and cancel_job do wait for the rule.
+ * fire_timers(); queen.declare_cron() uses it to build rows. run_job and cancel_job do wait for the rule.
  */
 #include "timers/occurrences.h"
 

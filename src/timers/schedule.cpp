@@ -167,8 +167,7 @@ names_job(const TimerTable *timers, const TimerName *name)
 	TimerRow timer;
 	bool found = false;
 
-	if (!parse_uuid(name->key, &id) || tables_are_before_1_2() || !queue_find(name->tenant, name->queue, &queue) ||
-		queue.kind != QueueKind::work)
+	if (!parse_uuid(name->key, &id) || !queue_find(name->tenant, name->queue, &queue) || queue.kind != QueueKind::work)
 		return false;
 	if (timer_find_message(timers, name->tenant, name->queue, id, &timer))
 		return true;

@@ -10,7 +10,7 @@
 namespace queen
 {
 
-/* Of list_timers and list_crons. */
+/* Of list_timers and list_cron_rules. */
 inline constexpr int32 default_listed_timers = 100;
 inline constexpr const char *hint_for_more_timers =
 	"A WHERE clause sees only these. Pass max_rows, or continue with after_key.";
@@ -23,7 +23,7 @@ enum class TimerVerdict
 	too_late,
 };
 
-/* The result of schedule and schedule_cron: (verdict text, value). The value is null if it was too late. */
+/* The result of schedule and declare_cron: (verdict text, value). The value is null if it was too late. */
 Datum timer_verdict_record(FunctionCallInfo fcinfo, TimerVerdict verdict, Datum value, bool is_null = false);
 
 /* Check the first two arguments, queue and timer_key. */

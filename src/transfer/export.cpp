@@ -116,19 +116,7 @@ line_of_row(LineType type, TupleTableSlot *slot, int columns)
 {
 	Line line(type);
 
-	slot_getallattrs(slot);
-	std::copy_n(slot->tts_values, columns, line.values);
-	std::copy_n(slot->tts_isnull, columns, line.nulls);
-	return line;
-}
-
-/* The same for a table whose last columns may be missing, or follow those of users. */
-Line
-line_of_row(LineType type, Table table, TupleTableSlot *slot, int columns)
-{
-	Line line(type);
-
-	read_known_columns(table, slot, columns, line.values, line.nulls);
+	read_columns(slot, columns, line.values, line.nulls);
 	return line;
 }
 
@@ -225,7 +213,7 @@ next_message(Export *out, Line *line)
 	return true;
 }
 
-/* One timeout of a plain pop or dequeue is left out, so that version 1.2 can still import what uses nothing new. */
+/* The open lease of a plain pop or dequeue is no crash. */
 void
 set_crashes(Line *line, int column, const DeliveryTag &tag, bool leased)
 {
@@ -282,7 +270,7 @@ next_position(Export *out, Line *line)
 			set_crashes(line, position_line_crashes, cursor.tag, cursor.leased);
 		line->set(position_line_retry_at, TimestampTzGetDatum(cursor.blocked_until), !cursor.blocked);
 		line->set(position_line_last_error, PointerGetDatum(cursor.last_error), cursor.last_error == nullptr);
-		/* only where it matters, since older versions refuse these fields */
+		/* only while the replay is under way */
 		if (cursor.replay.from <= log->last_offset && cursor.committed < Min(cursor.replay.to, log->last_copy))
 		{
 			line->set(position_line_replay_from, Int64GetDatum(cursor.replay.from));
@@ -377,7 +365,7 @@ add_rollbacks(const Export *out, TupleTableSlot *slot, const MessageRow *row, Li
 Line
 job_line(const Export *out, TupleTableSlot *slot)
 {
-	Line line = line_of_row(LineType::job, Table::messages, slot, message_cols);
+	Line line = line_of_row(LineType::job, slot, message_cols);
 	JobLineState state = JobLineState::ready;
 	MessageRow row;
 
@@ -469,7 +457,7 @@ line_of_scan(const Export *out, TupleTableSlot *slot, Line *line)
 			*line = note_line(slot);
 			return true;
 		case Part::timers:
-			*line = line_of_row(LineType::timer, Table::log_timers, slot, timer_cols);
+			*line = line_of_row(LineType::timer, slot, timer_cols);
 			line->message_is_text = line->has(timer_col_message_text);
 			if (line->message_is_text)
 				line->set(timer_col_message, line->values[timer_col_message_text]);
@@ -479,7 +467,7 @@ line_of_scan(const Export *out, TupleTableSlot *slot, Line *line)
 			return true;
 		case Part::early_letters:
 		case Part::letters:
-			*line = line_of_row(LineType::dead_letter, Table::dead_letters, slot, dead_cols);
+			*line = line_of_row(LineType::dead_letter, slot, dead_cols);
 			line_set_flow(line, dead_flow(slot));
 			return dead_is_of(slot, out->queue.queue_id, &out->queue.tenant, name_from_cstring(out->queue.name));
 		default:

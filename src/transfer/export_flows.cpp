@@ -122,7 +122,7 @@ next_link(FlowExport *flows, Line *line)
 	flows->owes_link = find_new_end(flows, link_read(flows->links.slot), &end);
 	*line = flows->owes_link ? step_line(end) : Line(LineType::link);
 	if (!flows->owes_link)
-		read_known_columns(Table::job_links, flows->links.slot, link_cols, line->values, line->nulls);
+		read_columns(flows->links.slot, link_cols, line->values, line->nulls);
 	return true;
 }
 
@@ -163,7 +163,7 @@ open_scans(FlowExport *flows)
 FlowExport *
 flow_export_open(const ExportSource *source)
 {
-	if (!source->exists || source->queue.kind != QueueKind::work || tables_are_before_1_3())
+	if (!source->exists || source->queue.kind != QueueKind::work)
 		return nullptr;
 
 	auto *flows = (FlowExport *) palloc0(sizeof(FlowExport));

@@ -20,14 +20,13 @@ constexpr Table log_tables[] = {Table::log_partitions, Table::log_starts, Table:
 								Table::log_txns,	   Table::log_groups, Table::log_cursors};
 constexpr Table work_tables[] = {Table::messages,	Table::job_keys,  Table::finished_jobs, Table::job_attempts,
 								 Table::key_limits, Table::job_steps, Table::job_links};
-constexpr Size work_tables_of_1_2 = 5;
 
 std::span<const Table>
 tables_of(QueueKind kind)
 {
 	if (kind == QueueKind::log)
 		return log_tables;
-	return {work_tables, tables_are_before_1_3() ? work_tables_of_1_2 : lengthof(work_tables)};
+	return work_tables;
 }
 
 /* A timer with a priority is meant for a work queue. Returns whether there is any timer. */

@@ -157,9 +157,6 @@ bool import_is_unfinished(Import *in, const core::Uuid &id);
 /* Insert the line as a row of its table, unless a unique key is taken. */
 bool import_row(Table which, int columns, const Line *line);
 
-/* Raise 55000 if the line has this field, for which the tables of version 1.2 have no column. */
-void import_require_1_3(const Line *line, int column);
-
 /* 23505: the queue has this message. */
 [[noreturn]] void raise_already_there(const Import *in, const core::Uuid &id);
 

@@ -197,7 +197,7 @@ import_flows_begin(Import *in)
 
 	in->state->flows = flows;
 	flows->members.create("queen imported flows", in->state->context);
-	if (in->queue.kind != QueueKind::work || tables_are_before_1_3())
+	if (in->queue.kind != QueueKind::work)
 		return;
 	for (const auto open : {steps_open, links_open_by_job})
 	{
@@ -239,8 +239,6 @@ import_flow_of(const Import *in, const Line *line, int id_column)
 		raise_bad_line("has_steps, is_needed or needs_unmet do not fit the rest of the line");
 	if (flow == 0)
 		return 0;
-	import_require_1_3(line, job_line_has_steps);
-	import_require_1_3(line, job_line_is_needed);
 
 	FlowMember *job = in->state->flows->members.enter(uuid_from_datum(line->values[id_column]));
 
@@ -258,7 +256,6 @@ import_step(Import *in, const Line *line)
 	const core::Uuid exported = step.job.id;
 	const core::Uuid id = import_id(in, exported);
 
-	import_require_1_3(line, step.kind == StepKind::end ? step_col_outcome : step_col_step);
 	if (step.kind == StepKind::end)
 		note_end(in, exported, id);
 	else

@@ -101,7 +101,6 @@ import_group(Import *in, const Line *line)
 					(errmsg("consumer group \"%s\" is not paused, although the exported one was", group.name)));
 		return;
 	}
-	import_require_1_3(line, group_line_library_defaults);
 	if (line->has(group_line_library_defaults))
 		(void) group_set_defaults(&group,
 								  library_defaults_parse(queue->kind, line->jsonb(group_line_library_defaults)));
@@ -122,7 +121,6 @@ import_position(Import *in, const Line *line)
 	cursor.attempt_offset = line->int8(position_line_attempt_offset, -1);
 	cursor.attempts = (int32) line->int8(position_line_attempts);
 	cursor.delivered_to = line->int8(position_line_delivered_to, cursor.committed);
-	import_require_1_3(line, position_line_crashes);
 	cursor.tag.unreported = DatumGetInt32(line->values[position_line_crashes]);
 	cursor.blocked = line->has(position_line_retry_at);
 	cursor.blocked_until = line->int8(position_line_retry_at);

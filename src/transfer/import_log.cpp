@@ -158,8 +158,7 @@ void
 import_log_open(Import *in)
 {
 	partition_table_open(&in->partitions, RowExclusiveLock);
-	table_writer_open(&in->segments, open_table(Table::log_segments, RowExclusiveLock),
-					  known_column_count(Table::log_segments), false);
+	table_writer_open(&in->segments, open_table(Table::log_segments, RowExclusiveLock), segment_cols, false);
 	era_open(&in->cursors, &cursor_table);
 	in->segment.context = AllocSetContextCreate(in->context, "queen import segment", ALLOCSET_DEFAULT_SIZES);
 	in->segment.frames = (core::Frame *) palloc(sizeof(core::Frame) * core::segment_max_frames);

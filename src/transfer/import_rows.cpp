@@ -311,16 +311,6 @@ import_row(Table which, int columns, const Line *line)
 }
 
 void
-import_require_1_3(const Line *line, int column)
-{
-	if (line->has(column) && tables_are_before_1_3())
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("field \"%s\" needs version 1.3 of extension queen",
-							   std::ranges::find(line_fields[(int) line->type].fields, column, &Field::column)->name),
-						errhint("Run ALTER EXTENSION queen UPDATE.")));
-}
-
-void
 raise_already_there(const Import *in, const core::Uuid &id)
 {
 	ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
@@ -360,8 +350,6 @@ import_job(Import *in, Line *line)
 
 	if (line->int8(message_col_expires_at) <= line->int8(message_col_enqueued_at))
 		raise_bad_line("expires_at is not after enqueued_at");
-	import_require_1_3(line, job_line_crashes);
-	import_require_1_3(line, job_line_once);
 	row.flow = import_flow_of(in, line, message_col_id);
 
 	const core::Uuid id = take_id(in, line, message_col_id);
@@ -526,7 +514,7 @@ import_dead_letter(Import *in, Line *line)
 	line->set(dead_col_tenant, UUIDPGetDatum(&in->queue.tenant));
 	line->set(dead_col_queue_id, Int64GetDatum(in->queue.queue_id));
 	line->set(dead_col_queue, CStringGetTextDatum(in->queue.name));
-	if (!import_row(Table::dead_letters, known_column_count(Table::dead_letters), line))
+	if (!import_row(Table::dead_letters, dead_cols, line))
 		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("the next dead_id is already in use"),
 						errhint("Run queen.verify(repair => true).")));
 }

@@ -52,7 +52,7 @@ insert_entry(int64 log_id, int64 partition_id, int64 queue_id, const QueueRow *o
 									  false, owner == nullptr, owner == nullptr};
 
 	Assert(partition_id == 0 || (log_id == 0 && holds_partition_lock(partition_id)));
-	insert_row(table, known_column_count(Table::log_dropped), values, nulls);
+	insert_row(table, dropped_cols, values, nulls);
 	table_close(table, NoLock);
 }
 
@@ -154,8 +154,8 @@ bool
 clean_queue(int64 queue_id, StepBudget *budget)
 {
 	return delete_rows(Table::log_groups, {3, 4}, queue_id, budget) &&
-		   (tables_are_before_1_2() || (delete_rows(Table::finished_jobs, {2, 9, 3, 1}, queue_id, budget) &&
-										delete_rows(Table::job_attempts, {1, 2, 3}, queue_id, budget))) &&
+		   delete_rows(Table::finished_jobs, {2, 9, 3, 1}, queue_id, budget) &&
+		   delete_rows(Table::job_attempts, {1, 2, 3}, queue_id, budget) &&
 		   delete_rows(Table::dead_letters, {3, 1}, queue_id, budget);
 }
 
@@ -185,8 +185,8 @@ clean_entry(Relation table, IndexScan *scan, int64 *next_partition)
 	if (!is_unreachable(table, scan->slot) || lock_row(table, &tid, scan->snapshot, false) != TM_Ok)
 		return false;
 
-	/* version 1.0 did not record it */
-	const bool has_tenant = !tables_are_of_1_0() && !nulls[col_tenant];
+	/* rows that version 1.0 wrote have none */
+	const bool has_tenant = !nulls[col_tenant];
 
 	if (!nulls[col_partition_id])
 		done = clean_partition(DatumGetInt64(values[col_partition_id]), &budget);
@@ -207,9 +207,6 @@ log_start_raise(int64 log_id, int64 offset, TimestampTz deleted_until)
 	const int64 id = log_start_of_new(log_id);
 	LogStart start;
 
-	/* queen.verify() of version 1.0 would mistake the row for that of a lost partition */
-	if (tables_are_of_1_0())
-		return true;
 	log_start_read(id, &start);
 	if (start.offset >= offset && start.last_created_at >= deleted_until)
 		return true;
@@ -275,7 +272,7 @@ partition_file_orphan(int64 partition_id)
 {
 	LogStart start;
 
-	/* below 0 it is a log's row: verify() of version 1.0 does not know them */
+	/* below 0 it is a log's row */
 	if (partition_id < 0 || !partition_lock(partition_id))
 		return false;
 	if (row_exists(Table::log_segments, {1, 2}, partition_id))

@@ -1,5 +1,5 @@
 /*
- * history_expiry.h: deleting the history of jobs. All functions raise; none waits. The tables must be of version 1.2.
+ * history_expiry.h: deleting the history of jobs. All functions raise; none waits.
  */
 #ifndef QUEEN_UPKEEP_HISTORY_EXPIRY_H
 #define QUEEN_UPKEEP_HISTORY_EXPIRY_H

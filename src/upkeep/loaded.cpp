@@ -48,6 +48,7 @@ check_encoding()
 HeapTuple
 with_expiry_entry(const TriggerData *trigger)
 {
+	/* the trigger also fires on tables that await the update, where users' columns may precede this one */
 	int column = get_attnum(RelationGetRelid(trigger->tg_relation), "expires_by_id");
 	Datum value = 0;
 	bool null = true;
@@ -61,7 +62,7 @@ with_expiry_entry(const TriggerData *trigger)
 QUEEN_FUNCTION(queen_loaded)
 
 /*
- * queen.loaded(): fires before a statement that changes queues, log_partitions, log_starts, log_segments, messages,
+ * queen_internal.loaded(): fires before a statement that changes queues, log_partitions, log_starts, log_segments, messages,
  * log_txns, job_keys, log_timers, key_limits, handlers, log_groups or log_cursors. The last two affect neither tails nor names. Also fires before a
  * message's expiry is changed.
  */
@@ -76,7 +77,12 @@ queen_loaded(PG_FUNCTION_ARGS)
 
 	if (!CALLED_AS_TRIGGER(fcinfo))
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
-						errmsg("queen.loaded() can only be called by triggers of queen's tables")));
+						errmsg("queen_internal.loaded() can only be called by triggers of queen's tables")));
+	/* nothing is cached of tables that an update has yet to bring into shape */
+	if (creating_extension && !tables_are_served())
+		return TRIGGER_FIRED_FOR_ROW(trigger->tg_event) && TRIGGER_FIRED_BY_UPDATE(trigger->tg_event)
+				   ? PointerGetDatum(trigger->tg_newtuple)
+				   : PointerGetDatum(trigger->tg_trigtuple);
 	agenda_may_change = true;
 	if (TRIGGER_FIRED_FOR_ROW(trigger->tg_event) && TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) && is_on("messages"))
 		return PointerGetDatum(with_expiry_entry(trigger));

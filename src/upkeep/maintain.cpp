@@ -183,10 +183,10 @@ maintain_step(MaintainPass *pass)
 			more = dedup_expire_step(&pass->block);
 			break;
 		case MaintainPhase::job_keys:
-			more = !tables_are_of_1_0() && work_dedup_expire_step(&pass->block);
+			more = work_dedup_expire_step(&pass->block);
 			break;
 		case MaintainPhase::rates:
-			more = !tables_are_of_1_0() && rate_rows_expire_step(&pass->block);
+			more = rate_rows_expire_step(&pass->block);
 			break;
 		case MaintainPhase::dead_letters:
 			more = dead_letters_step(pass);
@@ -198,22 +198,22 @@ maintain_step(MaintainPass *pass)
 			more = messages_step(pass);
 			break;
 		case MaintainPhase::finished:
-			more = !tables_are_before_1_2() && finished_expire_step(&pass->history, pass->began);
+			more = finished_expire_step(&pass->history, pass->began);
 			break;
 		case MaintainPhase::attempts:
-			more = !tables_are_before_1_2() && attempts_expire_step(&pass->history);
+			more = attempts_expire_step(&pass->history);
 			break;
 		case MaintainPhase::links:
-			more = !tables_are_before_1_3() && links_sweep_step(&pass->block);
+			more = links_sweep_step(&pass->block);
 			break;
 		case MaintainPhase::results:
-			more = OidIsValid(table_oid(Table::results)) && results_expire_step(&pass->id, pass->began);
+			more = results_expire_step(&pass->id, pass->began);
 			break;
 		case MaintainPhase::news:
 			fan_in_settle();
 			break;
 		case MaintainPhase::steps:
-			more = !tables_are_before_1_3() && steps_sweep_step(&pass->block);
+			more = steps_sweep_step(&pass->block);
 			break;
 		case MaintainPhase::end:
 			return false;

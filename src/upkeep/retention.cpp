@@ -277,8 +277,7 @@ date_newest(TrimStep *step, Trim *trim)
 	IndexScan scan;
 	bool is_undated;
 
-	if (tables_are_before_1_3() ||
-		!(trim->visit->may_be_undated || is_from_future(trim->first.pushed_by, step->rules->now)))
+	if (!(trim->visit->may_be_undated || is_from_future(trim->first.pushed_by, step->rules->now)))
 		return false;
 	index_scan_open(&scan, table, step->segments.index);
 	is_undated = index_scan_first(&scan, {trim->id(), {key_from, trim->start.offset}}, BackwardScanDirection) &&
@@ -293,7 +292,7 @@ date_newest(TrimStep *step, Trim *trim)
 
 		row.set_pushed_at(GetCurrentTimestamp());
 		PushActiveSnapshot(scan.snapshot);
-		update_row(table, scan.slot->tts_tid, known_column_count(Table::log_segments), row.values, row.nulls);
+		update_row(table, scan.slot->tts_tid, segment_cols, row.values, row.nulls);
 		PopActiveSnapshot();
 		/* a pop's dirty scan may have missed both versions */
 		tell_groups(step, trim, xact_notes_pending);

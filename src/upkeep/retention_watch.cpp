@@ -92,9 +92,8 @@ struct RetentionSchedule
 	int64 feed_interval;
 	bool walk_turn; /* the next step continues the walk */
 	TimestampTz options_read_at;
-	uint64 generation;	/* names_generation() at that time */
-	int expiry;			/* queen.partition_expiry as last seen */
-	bool is_before_1_3; /* the tables, likewise; undated segments wait for the update */
+	uint64 generation; /* names_generation() at that time */
+	int expiry;		   /* queen.partition_expiry as last seen */
 };
 
 constinit RetentionSchedule schedule = {};
@@ -322,9 +321,8 @@ read_options(TimestampTz now)
 {
 	QueueTable queues;
 
-	if (schedule.expiry != setting_partition_expiry || (schedule.is_before_1_3 && !tables_are_before_1_3()))
+	if (schedule.expiry != setting_partition_expiry)
 		partition_watch_need_walk();
-	schedule.is_before_1_3 = tables_are_before_1_3();
 	schedule.expiry = setting_partition_expiry;
 	if (schedule.generation == names_generation() || !has_elapsed(schedule.options_read_at, options_interval, now))
 		return;

@@ -172,7 +172,7 @@ space_work_due()
 
 		if (!table_usage(table, &usage))
 		{
-			is_complete &= !OidIsValid(table_oid(table));
+			is_complete = false;
 			continue;
 		}
 		if (table == Table::messages || table == Table::log_segments)

@@ -52,7 +52,7 @@ struct TableUsage
 	bool has_many_dead_rows() const;
 };
 
-/* False if the table is missing or locked exclusively. Not for standbys. */
+/* False if the table was just dropped, or is locked exclusively. Not for standbys. */
 bool table_usage(Table table, TableUsage *usage);
 
 /* Null if the relation is locked or gone. Close it with AccessShareLock. */

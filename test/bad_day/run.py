@@ -24,7 +24,7 @@ from servers import until  # noqa: E402
 from subjects import SHIPPED, SUBJECTS, available  # noqa: E402
 from upgrade import Package, deploy_current, update_extension  # noqa: E402
 from verdict import judge  # noqa: E402
-from versions import BEFORE_PROTOCOL, CURRENT, RELEASED  # noqa: E402
+from versions import CURRENT, RELEASED  # noqa: E402
 
 USUAL = [*SHIPPED, "go", "java", "php"]
 LENGTH, UPGRADE_LENGTH, SHORT_LENGTH = 700, 240, 120   # seconds in which jobs arrive
@@ -120,7 +120,6 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--jobs", type=int, default=10_000, help="for each subject")
     parser.add_argument("--seed", default=os.environ.get("SEED") or "1", help="decides which jobs do what")
-    parser.add_argument("--released", action="store_true", help=f"with the workers of {BEFORE_PROTOCOL.number}")
     parser.add_argument("--upgrade", action="store_true", help=f"from {RELEASED.number}, instead of the faults")
     parser.add_argument("--short", action="store_true", help="three faults, and no job that blocks or kills")
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY", help="leaves the journals and logs there")
@@ -135,7 +134,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> None:
     arguments = parse_arguments()
-    version = BEFORE_PROTOCOL if arguments.released else RELEASED if arguments.upgrade else CURRENT
+    version = RELEASED if arguments.upgrade else CURRENT
     if version is not CURRENT and not RELEASED.is_in_history():
         print(f"ok a day with the released workers # SKIP not available: the commit of release {RELEASED.number}")
         return
@@ -143,6 +142,8 @@ def main() -> None:
         print("ok an upgrade under the released workers # SKIP not available: a server that can be copied")
         return
     usual = USUAL if version is CURRENT and not arguments.short else SHIPPED
+    if arguments.upgrade:   # the upgrade's steps stop the workers of Rails first
+        usual = [name for name in usual if name != "rails"]
     if not (subjects := available(arguments.subjects or usual)):
         return
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted"))

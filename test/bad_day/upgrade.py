@@ -24,6 +24,7 @@ class Package:
         for file, released in zip(self.files, files_of(f"{programs.strip()}/pg_config")):
             file.rename(f"{file}.new")
             shutil.copy(released, file)
+        shutil.copy(released.with_name(f"queen--{RELEASED.number}.sql"), file.parent)
 
     def install(self) -> None:
         for file in self.files:

@@ -14,7 +14,6 @@ django.setup()
 from django.db import connection  # noqa: E402
 
 app = Celery("shop", broker="queen://", backend="queen://")
-app.conf.broker_transport_options = {"defaults": "1.4"}
 app.conf.task_acks_late = "ACKS_LATE" in os.environ
 
 

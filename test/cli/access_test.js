@@ -37,7 +37,7 @@ async function findings(page) {
 
 test('no page has a serious finding of axe-core, or is wider than a phone', async (t) => {
   t.sql(`${completions('mail', 'Receipt', 1)} SELECT queen.collect(); ${retries('mail', LONG, 3, ERROR)} ${deaths('mail', LONG, 2, ERROR)}
-    SELECT queen.enqueue('mail', '1'), queen.schedule_cron('mail', 'digest', '0 8 1 1 *', '{}');
+    SELECT queen.enqueue('mail', '1'), queen.declare_cron('mail', 'digest', '0 8 1 1 *', '{}');
     SELECT queen.create_queue('orders', 'log', '{"retry_delay": "1 hour"}'), queen.push('orders', '{}', 'p');
     SELECT queen.nack(lease, error => 'no such product') FROM queen.pop('orders', 'billing');`);
   await startWorker(t, 'mailer');

@@ -14,7 +14,7 @@ const SHOP = `
   SELECT queen.push_bytes('orders', '\\x00ff'), queen.push('orders', '"poison"'), queen.push('orders', '"next"');
   SELECT queen.nack(lease, dead => true) FROM queen.pop('orders', 'billing');
   SELECT queen.nack(lease, delay => '1 hour') FROM queen.pop('orders', 'billing');
-  SELECT queen.schedule(q, 't', '"timer"', delay => '1 day'), queen.schedule_cron(q, 'r', '@every 24h', '"rule"')
+  SELECT queen.schedule(q, 't', '"timer"', delay => '1 day'), queen.declare_cron(q, 'r', '@every 24h', '"rule"')
   FROM unnest('{mail,orders}'::text[]) q`;
 
 const idOf = (t, message) => t.sql(`SELECT message_id FROM queen.list_jobs('mail', containing => '${message}')`);
@@ -71,8 +71,8 @@ test('dead letters', async (t) => {
   await act(page, 'retry-dead', { queue: 'mail', error: 'invalid' },
     { touches: '1 dead letter', fill: { delay: '1h' }, sql: /retry_dead\('mail', error => 'invalid', before => '.*', max_rows => 1, delay => '1h'\)/ });
   assert.equal(states(t, '{"to": "bob@"}'), 'scheduled');
-  await act(page, 'correct', { queue: 'orders', id: 3 }, { touches: '1 dead letter', fill: { payload: '\\x01' }, sql: /push_bytes.*x01.*purge_dead/ });
-  assert.equal(t.sql("SELECT payload FROM queen.list_messages('orders', 1); SELECT FROM queen.list_dead('orders')"), '\\x01');
+  await act(page, 'correct', { queue: 'orders', id: 3 }, { touches: '1 dead letter', fill: { payload: '\\x01' }, sql: /push_bytes.*x01.*delete_dead/ });
+  assert.equal(t.sql("SELECT payload FROM queen.list_messages('orders', 1); SELECT FROM queen.search_dead('orders')"), '\\x01');
 });
 
 test('a discard leaves the letters that came after its preview', async (t) => {
@@ -83,7 +83,7 @@ test('a discard leaves the letters that came after its preview', async (t) => {
   t.sql(`SELECT queen.cancel_job('mail', '${idOf(t, '{"to": "bob@"}')}');
     SELECT queen.fail(message_id, receipt, 'later') FROM queen.dequeue('mail')`);
   assert.deepEqual(await press(page), [true, 'Discarded 1 dead letter.']);
-  assert.equal(t.sql("SELECT error FROM queen.list_dead('mail')"), 'later');
+  assert.equal(t.sql("SELECT error FROM queen.search_dead('mail')"), 'later');
 });
 
 test('queues, groups and keys', async (t) => {

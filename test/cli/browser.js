@@ -23,7 +23,7 @@ const { chromium } = require('playwright-core');
 const PATIENCE = 1000 * Number(process.env.PG_TEST_TIMEOUT_DEFAULT ?? 180);
 const tests = [];
 
-// options: version, of the extension; database, its name
+// options: database, its name
 function test(title, run, options = {}) {
   tests.push({ title, run, options });
 }
@@ -147,7 +147,7 @@ async function main() {
     try {
       psql(`CREATE DATABASE ${trial.database}`, { PGDATABASE: 'postgres' });
       try {
-        trial.sql(`CREATE EXTENSION queen${options.version ? ` VERSION '${options.version}'` : ''}`);
+        trial.sql('CREATE EXTENSION queen');
         await run(trial);
         assert.deepEqual(trial.errors, []);
       } finally {

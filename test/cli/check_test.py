@@ -99,20 +99,27 @@ def few_slots(db: Database) -> None:
     uninstall(db, "max_worker_processes=3")
     equal(list(findings(db, "--fail-on", "critical")), ["few_worker_slots", "no_handlers", *STEPS])
     db.sql("ALTER DEFAULT PRIVILEGES GRANT CREATE ON SCHEMAS TO PUBLIC; DROP EXTENSION plpgsql;"
-           "CREATE SCHEMA queen_roles CREATE TABLE t ()")
-    equal(list(findings(db, status=ATTENTION))[:3], ["schema_taken", "default_privileges", "no_plpgsql"])
+           "CREATE SCHEMA queen_roles CREATE TABLE t (); CREATE SCHEMA queen_internal CREATE TABLE t ()")
+    equal([row["code"] for row in db.rows("check", status=ATTENTION)][:4],
+          ["schema_taken", "schema_taken", "default_privileges", "no_plpgsql"])
 
 
 @test
 def old_version(db: Database) -> None:
-    """before an update, it names a publication that can lose changes; with Patroni, it avoids ALTER SYSTEM"""
+    """it names an update that is due, and files that are too old; with Patroni, it avoids ALTER SYSTEM"""
     uninstall(db)
-    db.sql("CREATE EXTENSION queen VERSION '1.2'; CREATE PUBLICATION p FOR TABLE queen.messages WHERE (priority = 2)")
+    db.sql("CREATE EXTENSION queen")
+    db.claim_version("1.4")
     found = findings(db, "-d", f"dbname={db.name} application_name=Patroni", status=ATTENTION)
-    equal(list(found), ["filtered_publication", "not_preloaded", "memory", "update_needed"])
+    equal(list(found), ["not_preloaded", "memory", "update_needed"])
     contains(found["not_preloaded"], "patronictl edit-config")
-    db.sql("ALTER PUBLICATION p SET (publish = 'insert')")
-    assert "filtered_publication" not in findings(db, status=ATTENTION)
+    contains(found["update_needed"], 'Extension "queen" has version 1.4', "ALTER EXTENSION queen UPDATE")
+    files = db.value("SELECT rtrim(pg_get_viewdef('pg_available_extensions'), ';')")
+    db.sql("SET allow_system_table_mods = on; CREATE OR REPLACE VIEW pg_catalog.pg_available_extensions AS "
+           + files.replace("e.default_version", "'1.4'::text AS default_version"))
+    found = findings(db, status=ATTENTION)
+    equal(list(found), ["files_outdated", "not_preloaded", "memory"])
+    contains(found["files_outdated"], "files of queen 1.4", "need version 2.0")
 
 
 @test

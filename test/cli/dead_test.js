@@ -13,11 +13,11 @@ const TENANT = '6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10';
 function kill(t, queue, error, count = 1, environment = {}) {
   t.sql(`SELECT queen.create_queue(${literal(queue)}, 'work', '{"max_delivery_attempts": 1}');
     SELECT count(queen.enqueue(${literal(queue)}, jsonb_build_object('n', n))) FROM generate_series(1, ${count}) n;
-    DO $$ BEGIN WHILE EXISTS (SELECT FROM queen.dequeue(${literal(queue)}) d WHERE queen.reject(message_id, receipt, ${error})) LOOP END LOOP; END $$`,
+    DO $$ BEGIN WHILE EXISTS (SELECT FROM queen.dequeue(${literal(queue)}) d WHERE queen.retry(message_id, receipt, error => ${error})) LOOP END LOOP; END $$`,
   environment);
 }
 
-const errors = (t, queue, environment) => t.sql(`SELECT error FROM queen.list_dead(${literal(queue)})`, environment);
+const errors = (t, queue, environment) => t.sql(`SELECT error FROM queen.search_dead(${literal(queue)})`, environment);
 const texts = (page, selector) => page.locator(selector).allInnerTexts();
 const click = (within, name) => within.getByRole('link', { name, exact: true }).click();
 
@@ -92,7 +92,7 @@ test('the letters of a cause: pages, search, and actions for one or some', async
 
 test('more queues and causes than a page has', async (t) => {
   t.sql(`SELECT queen.enqueue('q' || lpad(q::text, 2, '0'), to_jsonb(repeat('x', n))) FROM generate_series(1, 11) q, generate_series(1, 22) n;
-    SELECT queen.fail(message_id, receipt, 'e' || (message #>> '{}')) FROM queen.list_queues() q, queen.dequeue(q.queue, 22)`);
+    SELECT queen.fail(message_id, receipt, 'e' || (message #>> '{}')) FROM queen.describe_queues() q, queen.dequeue(q.queue, 22)`);
 
   const page = await t.open('/dead');
 
@@ -152,19 +152,5 @@ test('few rights, a second tenant, and --read-only', async (t) => {
   assert.equal(await tenant.locator('main a[href*="/action"], main [name=do], main [type=checkbox]').count(), 0);
   assert.equal(JSON.parse((await download(tenant, 'NDJSON'))[1]).error, 'mine');
 });
-
-test('version 1.1', async (t) => {
-  kill(t, 'mail', "E'timeout\\n' || message::text", 2);
-  kill(t, 'mail', "'other'");
-
-  const page = await t.open('/dead');
-
-  await click(page, 'timeout');
-  await page.waitForURL(/cause/);
-  assert.equal(await page.locator('#letters tbody tr').count(), 2);
-  await click(page, 'Retry all that match');
-  await confirm(page, '2 dead letters');
-  assert.equal(errors(t, 'mail'), 'other');
-}, { version: '1.1' });
 
 main();

@@ -216,12 +216,19 @@ def older_queen(db: Database) -> None:
     version = "SELECT extversion FROM pg_extension WHERE extname = 'queen'"
     with Dev() as dev:
         dev.ready().value('CREATE DATABASE "old/?"')
-        dev.value("CREATE EXTENSION queen VERSION '1.2'", dbname="old/?")
-        dev.value("SELECT queen.enqueue('old', '2')", dbname="old/?")
-    with Dev() as dev:
-        equal(dev.ready().value(version, dbname="old/?"), db.value(version))
-        equal(dev.value("SELECT message FROM queen.dequeue('old')", dbname="old/?"), 2)
-        contains(dev.said(), "from 1.2")
+        dev.value("CREATE EXTENSION queen; SELECT queen.enqueue('old', '2')", dbname="old/?")
+        dev.value("UPDATE pg_extension SET extversion = '1.99' WHERE extname = 'queen'", dbname="old/?")
+    # test/t runs the real updates, which need the libraries of old releases
+    script = Path(db.value("SELECT setting FROM pg_config WHERE name = 'SHAREDIR'"),
+                  f"extension/queen--1.99--{db.value(version)}.sql")
+    script.touch(0o644)
+    try:
+        with Dev() as dev:
+            equal(dev.ready().value(version, dbname="old/?"), db.value(version))
+            equal(dev.value("SELECT message FROM queen.dequeue('old')", dbname="old/?"), 2)
+            contains(dev.said(), "from 1.99")
+    finally:
+        script.unlink()
 
 
 @test

@@ -53,7 +53,7 @@ def in_order(messages, count):
 
 
 def jobs_on(node, queue):
-    return node.session().value("SELECT sum(ready + in_flight) FROM queen.count_messages(%s)", queue)
+    return node.session().value("SELECT sum(count) FROM queen.count_jobs(%s, 'ready, running, retrying')", queue)
 
 
 def enqueue(node, queue, *messages):
@@ -159,7 +159,7 @@ def log(_):
     assert db.rows("send", "one", "--create", "log", "-m", "{}")[0]["message_id"]
     db.queen("send", "none", "--create", "work")
     for node in nodes:
-        equal(node.session().value("SELECT count(*) FROM queen.list_queues() WHERE queue IN ('one', 'none')"), 2)
+        equal(node.session().value("SELECT count(*) FROM queen.describe_queues() WHERE queue IN ('one', 'none')"), 2)
     db.queen("send", "one", "--delay", "1h", *BY_K, input=events(keys(), 6))
     equal(db.value("SELECT count_timers('one')"), 6)
     contains(db.error("send", "missing", "-m", "{}"), "does not exist")
@@ -350,7 +350,7 @@ def budget(_):
         worker.started(4)
         worker.stop()
         equal(len(lines(worker.directory / "started")), 4)
-    equal(db.value("SELECT sum(ready) FROM count_messages('budget')"), 30)
+    equal(db.value("SELECT count FROM count_jobs('budget', 'ready')"), 30)
     for options, count in (("-n", "7"), 7), (("--until-empty",), 23):
         rows = db.rows("work", "budget", "-c", "5", *options, "--", "true")
         equal([row["attempt"] for row in rows if row["outcome"] == "completed"], [1] * count)

@@ -146,6 +146,31 @@ def misleading_separators():
 
 
 @test
+def omitted_cells():
+    """a script that describes its table may omit last cells, but a file that is cut off is refused"""
+    text, described = "id,name,note\n1,Ann,vip\n2,Bob\n3,Eve\n", ("--input=csv", "--header-line=1")
+    equal(lines("-", text, *described), [2, 3, 4])
+    contains(notes("-", text, *described), "2 rows with fewer cells")
+    equal(lines("-", text, *described, "--skip-bad"), [2])
+    fails(["line 4", "cut off"], "-", text[:-2], *described)
+    fails(["line 5", "lack its quotes"], "-", text + "a second line\n", *described)
+
+
+@test
+def last_row():
+    """a last row without its first cell is refused only if it has a sum"""
+    for first, second, total in [("25.00", "9.50", "34.5"), ("1.025,00 €", "-25,50 €", "999,50 €"),
+                                 ("$1,025.00", "($925.00)", "$100"), ("9.50 EUR", "25 EUR", "34.50"),
+                                 ("USD 10", "USD 30", "40"), ("100", "\u221230", "70"), ("5", "-5", "0.00"),
+                                 ("9:45", "0:30", "10:15")]:
+        text = f"coupon;order_id;amount\nSPRING;4711;{first}\nWELCOME;4712;{second}\n"
+        equal(lines("a.csv", text + ";4713;12.00\n"), [2, 3, 4])
+        fails(["line 4", "totals"], "a.csv", text + f";2;{total}\n")
+    text = "coupon,id,time,shipping\nSPRING,1,09:15,0\nWELCOME,2,10:00,4.90\n,3,11:30,4.90\n"
+    contains(notes("a.csv", text), "so it is a message")
+
+
+@test
 def numeric_keys():
     """7 and 7.0 are one key, and a key that a spreadsheet has rounded is refused"""
     cells = ["7", "7.0", "-7.00", "007", "7.50", "v1.0", "1.0.0", "7.000"]
@@ -153,6 +178,7 @@ def numeric_keys():
     equal(keys("a.csv", "\n".join(["id", *cells]), key="id"), expected)
     equal(keys("a.log", "\n".join(cells), key="1"), expected)
     equal(messages("a.csv", "id\n7.0\n", key="id"), [{"id": "7.0"}])
+    equal(notes("a.csv", "id\n7.0\n8.0\n", key="id").count("are read as"), 1)
     fails(["line 2", "1.23457E+11", "--accept rounded-numbers"], "a.csv", "id\n1.23457E+11\n", key="id")
     equal(keys("a.csv", "id\n1.23457E+11\n", "--accept=rounded-numbers", key="id"), ["1.23457E+11"])
 

@@ -142,7 +142,7 @@ def dead_timers(database):
     with another() as copy:
         copy.queen("import", input=database.queen("export", "q").stdout)
         same(stored(Session(copy), "q"), stored(Session(database), "q"), "rows")
-        equal(copy.value("SELECT queen.redrive('q')"), 1)
+        equal(copy.value("SELECT queen.retry_dead('q', before => 'infinity')"), 1)
 
 
 @test

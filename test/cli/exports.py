@@ -159,7 +159,8 @@ class RandomQueue:
         else:
             self.call("subscribe", self.name, f"late {self.random.randint(1, 3)}",
                       self.random.choice(["latest", "2001-01-01"]), self.maybe("90 min"))
-            self.call("redrive", self.name, max_rows=1, to_group_only=self.random.random() < 0.7)
+            self.call("retry_dead", self.name, before="infinity", max_rows=1,
+                      to_group_only=self.random.random() < 0.7)
 
 
 # For each table: how it joins the queue, and the columns that differ by right.

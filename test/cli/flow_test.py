@@ -4,7 +4,7 @@ import html
 import json
 import re
 
-from harness import Database, contains, equal, main, test, until
+from harness import contains, equal, main, test, until
 from site_harness import Site, add_role, address
 
 HOSTILE = "<b id=x>\u202e"
@@ -103,8 +103,8 @@ def _(db):
     id, receipt = take(db, "albums")
     names = [HOSTILE, *(f"photo{n}" for n in range(1, 25))]
     secret = json.dumps("secret" + HOSTILE)
-    db.sql("SELECT queen.enqueue_children(%s, %s, %s, %s)", id, receipt, HOSTILE,
-           json.dumps([job(name, "photos") for name in names]))
+    db.sql("SELECT queen.enqueue_children(%s, %s, %s, %s, %s)", id, receipt, HOSTILE,
+           json.dumps([job(name, "photos") for name in names]), json.dumps({"on_failure": "run"}))
     for n in range(20):
         db.sql("SELECT queen.save_step(%s, %s, %s, %s)", id, receipt, f"step{n}", secret)
     db.sql("SELECT queen.await_step(%s, %s, %s)", id, receipt, HOSTILE)
@@ -112,7 +112,7 @@ def _(db):
     db.sql("SELECT queen.fail(%s, %s, 'blurred')", *take(db, "photos"))
     await_detail(db, "albums", id, "2 of 25")
 
-    # by default, a dead child holds up nothing
+    # this parent goes on without a dead child
     equal(holdup(db, id), ["photo2"])
     equal(db.rows("show", id)[0]["jobs"][0]["result"], json.loads(secret))
     assert "\u202e" not in text(db, "show", id) + text(db, "show", id, "--step", HOSTILE)
@@ -196,7 +196,7 @@ def _(db):
     """a dead job that goes back to waiting counts as retried"""
     ids = add_flow(db, job("a", "parts"), job("b", "parts"), job("c", "sums", "a", "b"), job("d", "sums", "a", "b"))
     db.queen("cancel", "parts", ids["a"])
-    assert until(lambda: db.value("SELECT count(*) FROM queen.list_dead('sums')") == 2)
+    assert until(lambda: db.value("SELECT count(*) FROM queen.search_dead('sums')") == 2)
     contains(text(db, "run", "sums", ids["c"]), "waits again")
     db.queen("dead", "sums", ids["d"], "--retry")
     equal(len(db.rows("ls", "sums", "--state", "waiting")), 2)
@@ -214,19 +214,6 @@ def _(db):
                    PGUSER="laborer", PGPASSWORD="laborer's")
     equal([row["message_id"] for row in done if row["outcome"] == "completed"], [ids[name] for name in names])
     equal([row["message_id"] for row in db.rows("ls", "q0")], [ids["left"]])
-
-
-@test
-def _(db):
-    """with version 1.2 in the database, a job has no flow"""
-    old = Database("1.2")
-    id = old.value("SELECT queen.enqueue('mail', '1')")
-    equal(old.rows("show", id)[0]["state"], "ready")
-    equal(old.rows("show", "mail")[0]["ready"], 1)
-    contains(old.error("show", id, "--step", "needs"), "1.3")
-    with Site(old) as site:
-        page = site.visitor().get(address("/message", id=id))
-        assert page.status == 200 and 'id="flow"' not in page.body
 
 
 main()

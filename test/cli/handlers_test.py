@@ -1,6 +1,6 @@
 """Handlers in queen workers, queen status and the pages. proxy_test.py has those of a cluster."""
 # tier: more
-from harness import Database, contains, equal, main, test, until
+from harness import contains, equal, main, test, until
 from site_harness import Site, address, locked
 
 ODD = "<i>\x1b[2J"
@@ -97,17 +97,6 @@ def few_rights(db):
             contains(page.text, "mailer", "may not see handlers")
         contains(table(db, "workers", PGUSER="reader"), "mailer", "may not see handlers")
     contains(db.error("workers", "--handlers", PGUSER="reader"), "permission denied")
-
-
-@test
-def old_server(_):
-    """version 1.2 has no handlers, which is an error only if they are asked for"""
-    old = Database("1.2")
-    old.sql("SELECT queen.enqueue('mail', '1')")
-    contains(table(old, "workers"), "No workers are known")
-    for page in pages(old, "mail"):
-        assert "No worker is" in page.text and "see handlers" not in page.text, page.text
-    contains(old.error("workers", "--handlers"), "1.3")
 
 
 main()

@@ -22,11 +22,11 @@ def test(function):
 
 
 class Database:
-    def __init__(self, version=None):
+    def __init__(self):
         self.name = f"test{next(numbers)}"
         self.environment = {**os.environ, "PGDATABASE": self.name, "LC_ALL": "C.UTF-8"}
         self.sql(f"CREATE DATABASE {self.name}", dbname="postgres")
-        self.sql("CREATE EXTENSION queen" + (f" VERSION '{version}'" if version else ""))
+        self.sql("CREATE EXTENSION queen")
 
     def sql(self, query, *arguments, **connection):
         """The rows of a statement, in a session of its own."""
@@ -41,6 +41,10 @@ class Database:
 
     def value(self, query, *arguments, **connection):
         return self.sql(query, *arguments, **connection)[0][0]
+
+    def claim_version(self, version, extension="queen"):
+        """Changes only the catalog's note of the version, which is all that the program looks at."""
+        self.sql("UPDATE pg_extension SET extversion = %s WHERE extname = %s", version, extension)
 
     def queen(self, *arguments, input=b"", status=0, **environment):
         """Runs the program, which must end with this status. stdout and stderr are bytes."""

@@ -137,7 +137,7 @@ def damage(database):
                 (changed(work, 2, priority="urgent"), 'line 2: invalid field "priority"', "low, medium, high"),
                 (changed(work, 2, expires_at="infinity"), "line 2:", "out of range")):
             contains(copy.error("import", input=damaged), *expected)
-        equal(copy.sql("SELECT * FROM queen.list_queues()"), [])
+        equal(copy.sql("SELECT * FROM queen.describe_queues()"), [])
         copy.queen("import", input=b"\xef\xbb\xbf" + text.replace(b"\n", b"\r\n\n"))
         copy.queen("import", "--queue", "from_powershell", input=text.decode().encode("utf-16"))
         assert copy.value("SELECT queen.import_queue('by_sql', %s)", "\ufeff" + text.decode())
@@ -198,7 +198,8 @@ def twice(database):
             copy.queen("import", input=export)
             contains(copy.error("import", input=later), f'queue "{queue}" already has', "--append", "--queue")
             contains(copy.error("import", "--append", input=later), "already has message")
-        copy.sql("""SELECT queen.cancel_jobs('work', 'ready, scheduled'), queen.purge_dead('work')""")
+        copy.sql("""SELECT queen.cancel_jobs('work', 'ready, scheduled'),
+                    queen.delete_dead('work', before => 'infinity')""")
         equal(contents(copy, "work"), [])
         for flags in [], ["--append"], ["--new-ids"]:
             contains(copy.error("import", *flags, input=export), "this export was already imported")
@@ -210,13 +211,14 @@ def restore(database):
     """after a purge or a drop, the same jobs come back with their ids"""
     fill(database)
     export = database.queen("export", "work").stdout
-    for statement in "drop_queue('work')", "purge_queue('work'), queen.purge_dead('work')", "drop_queue('work')":
+    for statement in ("drop_queue('work')", "purge_queue('work'), queen.delete_dead('work', before => 'infinity')",
+                      "drop_queue('work')"):
         # so that the cleanup has had no chance
         Session(database).sql(f"SELECT queen.{statement}; SELECT queen.import_queue('work', %s)", export.decode())
         equal(database.queen("export", "work").stdout.splitlines()[1:], export.splitlines()[1:])
     database.sql("CALL queen.maintain()")
     equal(database.sql("SELECT * FROM queen.verify()"), [])
-    equal(database.value("SELECT sum(ready) FROM queen.count_messages('work')"), 2)
+    equal(database.value("SELECT count FROM queen.count_jobs('work', 'ready')"), 2)
 
 
 @test
@@ -301,18 +303,10 @@ def interrupted(database):
         program.stdin.flush()
         assert until(lambda: copy.sql("SELECT 1 FROM pg_stat_activity WHERE backend_xid IS NOT NULL "
                                       "AND query ~ 'import_queue'"))
-        equal(copy.sql("SELECT * FROM queen.list_queues()"), [])
+        equal(copy.sql("SELECT * FROM queen.describe_queues()"), [])
         program.send_signal(signal.SIGINT)
         equal(program.wait(PATIENCE), 130)
         equal(copy.value("SELECT count(*) FROM queen.messages"), 0)
-
-
-@test
-def old_version(database):
-    """against version 1.1, both say what needs the update"""
-    database.sql("DROP EXTENSION queen; CREATE EXTENSION queen VERSION '1.1'; SELECT queen.push('q', '1')")
-    contains(database.error("export", "q"), "queen export needs version 1.2", "ALTER EXTENSION queen UPDATE")
-    contains(database.error("import", input="{}"), "queen import needs version 1.2")
 
 
 @test

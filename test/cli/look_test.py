@@ -116,7 +116,7 @@ def logs(db):
            for row in db.rows("ls", "orders", "--partitions", "--group", "billing")],
           [("customer-7", 2, "blocked"), ("customer-8", 1, "ready")])
     db.sql("""SELECT queen.schedule('orders', 'remind', '{"ref": "later"}', delay => '1 day'),
-                     queen.schedule_cron('orders', 'nightly', '0 3 * * *', '{}')""")
+                     queen.declare_cron('orders', 'nightly', '0 3 * * *', '{}')""")
     equal([(row["timer_key"], row["message"]) for row in db.rows("ls", "orders", "--timers")],
           [("remind", {"ref": "later"})])
     equal(column(db.rows("ls", "orders", "--crons"), "cron"), ["0 3 * * *"])
@@ -242,7 +242,7 @@ def settings(db):
     """NDJSON is the same whatever DateStyle, IntervalStyle and bytea_output are"""
     db.sql("""SELECT queen.create_queue('q', 'work', '{"keep_finished": "1 day"}')""")
     db.sql(r"SELECT queen.enqueue_bytes('q', '\x00ff5c41'), queen.enqueue('q', '[12345678901234567890.10]')")
-    db.sql("SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('q', 2)")
+    db.sql("SELECT queen.complete(message_id, receipt) FROM queen.dequeue('q', 2)")
     db.sql("UPDATE queen.finished_jobs SET started_at = finished_at - interval '76:05:06.5'")
     usual = db.queen("ls", "q", "--oldest-first", PGTZ="Asia/Kolkata").stdout
     contains(usual, rb'"payload":"\\x00ff5c41"', b'"message":[12345678901234567890.10]')
@@ -385,22 +385,6 @@ def service_file(db):
         services.write(f"[{keyword}]\nhost=127.0.0.1\nport={db.value('SHOW port')}\n{keyword}=soon\n")
         contains(db.error("ls", status=3, PGSERVICEFILE=services.name, PGSERVICE=keyword), '"soon"')
         contains(db.error("ls", "-d", f"service={keyword}", status=3, PGSERVICEFILE=services.name), '"soon"')
-
-
-@test
-def old_version(db):
-    """with version 1.1, the commands do what they can, or ask for the update"""
-    db.sql("DROP EXTENSION queen CASCADE; CREATE EXTENSION queen VERSION '1.1'")
-    db.sql("SELECT queen.push('log', '1'), queen.schedule_cron('log', 'rule', '@daily', '2'), "
-           "queen.schedule('log', 'timer', '3', delay => '1 day')")
-    db.sql("SELECT queen.subscribe('log', 'group')")
-    db.sql("SELECT queen.collect()")
-    equal([(row["queue"], row["messages"]) for row in db.rows("ls")], [("log", 1)])
-    equal(column(db.rows("show", "log")[0]["groups"], "consumer_group"), ["group"])
-    equal([column(db.rows("ls", "log", flag), "message") for flag in ("--crons", "--timers")], [[2], [3]])
-    contains(on_terminal(db, "ls", PGUSER=role(db, "admin", "SELECT queen.grant_admin('{}')")), "log", "pg_monitor")
-    for arguments in ["ls", "log"], ["search", "1"], ["tail", "log"], ["workers"], ["throughput"], ["show", TENANT]:
-        contains(db.error(*arguments), "needs version 1.2", "ALTER EXTENSION")
 
 
 main()

@@ -123,7 +123,7 @@ test('a failed job is found from the overview, retried with its error in one lin
   await follow(page, 'Run now');
   await shows(page, '#facts', /Last error\s+no file$/);
   await succeed(page);
-  t.sql("SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('rails')");
+  t.sql("SELECT queen.complete(message_id, receipt) FROM queen.dequeue('rails')");
   await page.getByRole('heading', { name: 'It was completed or removed' }).waitFor();
 });
 
@@ -175,7 +175,7 @@ test('a message of a log shows where each group stands, and can be skipped and r
   await shows(page, '#groups', /billing\s+dead/);
   await follow(page, 'Retry');
   await succeed(page);
-  assert.equal(t.sql("SELECT count(*) FROM queen.list_dead('orders')"), '0');
+  assert.equal(t.sql("SELECT count(*) FROM queen.search_dead('orders')"), '0');
 });
 
 test('markup, escapes and bytes stay text', async (t) => {
@@ -217,9 +217,5 @@ test('few rights, a second tenant and --read-only each show their part', async (
   await follow(watcher, '4716');
   assert.equal(await watcher.locator('a[href*="/action"]').count(), 0);
 });
-
-test('with version 1.1, the page asks for the update', async (t) => {
-  await shows(await t.open('/messages'), 'main', /needs version 1\.2.*ALTER EXTENSION/s);
-}, { version: '1.1' });
 
 main();

@@ -7,7 +7,7 @@ import pty
 import re
 import subprocess
 
-from harness import PATIENCE, Database, contains, equal, main, test, until
+from harness import PATIENCE, contains, equal, main, test, until
 from scrapes import TOP, get, running_exporter, series
 
 ODD = 'a "quoted" \\ né'
@@ -176,14 +176,6 @@ def few_rights(db):
     contains(done.stdout.decode(), 'queue="mail"')
     contains(done.stderr.decode(), "permission denied")
     assert series(done.stdout.decode())["queen_scrape_failed_queries", frozenset()] > 0
-
-
-@test
-def old_version(_):
-    """versions 1.1 and 1.2 have their metrics"""
-    for old in Database(version="1.1"), Database(version="1.2"):
-        fill(old)
-        contains(old.queen("metrics", "-U", "watcher").stdout.decode(), 'queue="mail",priority="medium"} 3\n')
 
 
 main()

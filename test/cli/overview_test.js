@@ -79,7 +79,7 @@ test('a poisoned message is skipped with three clicks', async (t) => {
 
   await page.getByRole('link', { name: 'Partitions' }).click();
   await confirm(page, page.getByRole('link', { name: 'Skip', exact: true }));
-  assert.equal(t.sql("SELECT count(*) FROM queen.list_dead('orders')"), '1');
+  assert.equal(t.sql("SELECT count(*) FROM queen.search_dead('orders')"), '1');
 });
 
 test('of many problems the worst are shown, and the rest on request', async (t) => {
@@ -151,15 +151,5 @@ test('a consumer sees its queues and which right it lacks, and a producer only t
   assert.match(await textOf(reader, '.notice'), /admin/);
   assert.match(await textOf(writer, '#busiest'), /permission denied.*consumer/);
 });
-
-test('version 1.1 has its queues, and says what needs the update', async (t) => {
-  t.sql(`CREATE ROLE old_admin LOGIN; SELECT queen.grant_admin('old_admin'); SELECT queen.enqueue_batch('mail', '[1, 2]'); ${COLLECT}`);
-  const page = await t.open('/');
-  const admin = await t.open('/queues?search=AI', { environment: { PGUSER: 'old_admin' } });
-
-  assert.deepEqual((await rowsOf(page, '#busiest'))[0].slice(0, 2), ['mail work', '2']);
-  assert.match(await textOf(page, '.notice'), /ALTER EXTENSION queen UPDATE/);
-  assert.deepEqual(await names(admin, '#list'), ['mail']);
-}, { version: '1.1' });
 
 main();

@@ -14,6 +14,7 @@ from unittest import mock
 from harness import PATIENCE, Database, contains, equal, main, test, until
 from scrapes import get, running_exporter, series
 from site_harness import Site, address
+from workers import Worker
 
 # the harness has imported another module "servers"
 spec = importlib.util.spec_from_file_location("cluster", Path(__file__).parents[1] / "cluster/servers.py")
@@ -52,7 +53,7 @@ def fill(name):
         node.sql("SELECT queen.push(%s, %s, %s)", log, json.dumps({"node": number}), key)
         node.sql("SELECT queen.skip(%s, 'g', %s, 0)", log, key)
         node.sql("SELECT queen.schedule(%s, %s, '1', delay => '1 day', partition => %s)", log, key, key)
-        node.sql("SELECT queen.schedule_cron(%s, %s, '0 0 29 2 *', '1', partition => %s)", log, "r" + key, key)
+        node.sql("SELECT queen.declare_cron(%s, %s, '0 0 29 2 *', '1', partition => %s)", log, "r" + key, key)
         node.sql("SELECT queen.collect()")
 
 
@@ -415,6 +416,27 @@ def _(_):
         {"queue": "results", "name": "first", "message": 7}, {"queue": "results", "message": 0, "needs": ["first"]}]))
     contains(proxy.error("work", "results", "-n", "2", "--", "sh", "-c", "cat $QUEEN_NEEDS_FILE", status=0),
              '"result": 7')
+
+
+@test
+def old_versions(_):
+    """an extension that is too old is named, on the proxy and on a node"""
+    node = Member(nodes[0])
+    proxy.claim_version("1.4", "queen_cluster")
+    try:
+        contains(proxy.error("ls"), '"queen_cluster" has version 1.4', "Run ALTER EXTENSION queen_cluster UPDATE.")
+        equal(proxy.column("code", "status", status=4), ["update_needed"])
+        assert "update_needed" in proxy.column("code", "check", "--fail-on", "never")
+        proxy.queen("ls", "--local")
+    finally:
+        proxy.claim_version("2.0", "queen_cluster")
+    proxy.sql("SELECT queen_cluster.create_queue('outdated', 'work')")
+    node.claim_version("1.4")
+    try:
+        with Worker(proxy, "outdated", "--", "true") as worker:
+            worker.wait(lambda: 'extension "queen" has version 1.4' in worker.notes())
+    finally:
+        node.claim_version("2.0")
 
 
 if not cluster.has_plproxy():

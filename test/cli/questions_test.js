@@ -36,7 +36,7 @@ const effects = {
   5: (t) => assert.equal(jobOf(t, 4716, "state, run_at <= now() + '10 minutes'"), 'scheduled|t'),
   6: (t) => assert.deepEqual([4711, 4712, 4713].map((order) => jobOf(t, order)), ['dead', 'ready', 'ready']),
   7: (t) => assert.equal(jobOf(t, 4711, 'state, message'), 'ready|{"to": "ann@example.com", "order": 4711}'),
-  12: (t) => assert.equal(t.sql("SELECT msg_offset, error FROM queen.list_dead('orders')"), '0|no such product'),
+  12: (t) => assert.equal(t.sql("SELECT msg_offset, error FROM queen.search_dead('orders')"), '0|no such product'),
   14: (t) => assert.equal(t.sql("SELECT key, options FROM queen.list_key_limits('mail')"), 'big-corp|{"max_in_flight_per_key": 10}'),
 };
 

@@ -16,7 +16,7 @@ const link = (page, within, name) => page.locator(within).getByRole('link', { na
 
 test('a work queue has a tile for each state, which leads to its jobs', async (t) => {
   t.sql(`${MAIL} SELECT queen.fail(message_id, receipt, 'no') FROM queen.dequeue('mail');
-    SELECT queen.reject(message_id, receipt, 'later') FROM queen.dequeue('mail', 2); SELECT queen.dequeue('mail', 3, '1 hour');
+    SELECT queen.retry(message_id, receipt, error => 'later') FROM queen.dequeue('mail', 2); SELECT queen.dequeue('mail', 3, '1 hour');
     SELECT queen.enqueue('mail', '0', delay => '1 day') FROM generate_series(1, 4); ${COLLECT}`);
   const page = await t.open('/queue?name=mail');
   const { Ready, Running, Scheduled, Retrying, Dead } = await tilesOf(page);
@@ -172,16 +172,5 @@ test('a consumer gets counts and options, a monitor the statistics, and another 
   assert.match(await textOf(watcher, '#options'), /permission denied/);
   assert.equal((await shop.goto('/queue?name=mail')).status(), 404);
 });
-
-test('version 1.1 has counts, groups, blocked partitions and options', async (t) => {
-  t.sql(`SELECT queen.enqueue_batch('mail', '[1, 2]'); ${ORDERS}`);
-  const page = await t.open('/queue?name=orders');
-
-  assert.equal((await rowsOf(page, '#groups'))[1][1], '3');
-  assert.equal((await rowsOf(page, '#blocked'))[0][4], 'no such product');
-  assert.match(await textOf(page, '#options'), /retry_delay 10m/);
-  await page.goto('/queue?name=mail');
-  assert.equal((await tilesOf(page)).Ready, '2');
-}, { version: '1.1' });
 
 main();

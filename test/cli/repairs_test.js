@@ -8,7 +8,7 @@ const { HOSTILE, confirm, deaths, retries, rowsOf, textOf } = require('./looks')
 const link = (within, name) => within.getByRole('link', { name, exact: true });
 
 test('a rule is paused, and resumed from the overview', async (t) => {
-  t.sql(`SELECT queen.declare_queue('mail', 'work'), queen.schedule_cron('mail', ${literal(HOSTILE)}, '@every 24h', '1')`);
+  t.sql(`SELECT queen.declare_queue('mail', 'work'), queen.declare_cron('mail', ${literal(HOSTILE)}, '@every 24h', '1')`);
 
   const page = await t.open('/schedules');
   const isPaused = () => t.sql("SELECT next_at IS NULL FROM queen.list_cron_rules('mail')");

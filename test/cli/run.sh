@@ -22,4 +22,4 @@ run_file() {
 }
 export -f run_file
 export NODE_PATH=${NODE_PATH:-$TOP/build/npm-pages/node_modules}
-printf '%s\n' "$@" "${all[@]}" | xargs -P "$((JOBS + 1))" -I{} bash -c 'run_file {}'
+printf '%s\n' "$@" "${all[@]}" | xargs -P "$JOBS" -I{} bash -c 'run_file {}'

@@ -24,7 +24,7 @@ test('rules and timers of both kinds of queue are shown, run and cancelled', asy
   t.sql(`SELECT queen.create_queue('mail', 'work'), queen.create_queue('orders');
     SELECT queen.schedule(q, k, to_jsonb(q || ' ' || k), deliver_at => at::timestamptz)
     FROM unnest('{mail,orders}'::text[]) q, (VALUES ('a', '2200-01-02Z'), (${literal(HOSTILE)}, '2200-01-03Z'), ('z', '2200-01-01Z')) v (k, at);
-    SELECT queen.schedule_cron('orders', ${literal(HOSTILE)}, '@every 24h', '"rule"')`);
+    SELECT queen.declare_cron('orders', ${literal(HOSTILE)}, '@every 24h', '"rule"')`);
   await page.reload();
 
   const timers = (queue) => page.getByRole('region', { name: queue });
@@ -49,7 +49,7 @@ test('rules and timers of both kinds of queue are shown, run and cancelled', asy
 
 test('pages have each rule and timer once, and a key is found', async (t) => {
   t.sql(`SELECT queen.create_queue('Mail', 'work'), queen.create_queue('logs');
-    SELECT queen.schedule_cron('q' || q, 'r' || n, '@every 24h', '1') FROM generate_series(1, 2) q, generate_series(1, 30) n;
+    SELECT queen.declare_cron('q' || q, 'r' || n, '@every 24h', '1') FROM generate_series(1, 2) q, generate_series(1, 30) n;
     SELECT queen.create_queue('q' || q) FROM generate_series(1, 11) q;
     SELECT queen.schedule('q' || q, 't', '1', delay => '1 day') FROM generate_series(1, 11) q;
     SELECT queen.schedule(q, 't' || n, to_jsonb(n), delay => '1 hour') FROM unnest('{Mail,logs}'::text[]) q, generate_series(1, 52) n`);
@@ -82,7 +82,7 @@ test('few rights, a second tenant, and --read-only', async (t) => {
     CREATE ROLE tenant LOGIN; ALTER ROLE tenant SET queen.tenant = '${TENANT}'; SELECT queen.grant_admin('tenant')`);
   for (const [whose, environment] of [['theirs', {}], ['mine', { PGUSER: 'tenant' }]]) {
     t.sql(`SELECT queen.create_queue('mail', 'work'), queen.enqueue('mail', '"${whose}"', delay => '1 hour'),
-      queen.schedule_cron('mail', '${whose}', '@every 24h', '1')`, environment);
+      queen.declare_cron('mail', '${whose}', '@every 24h', '1')`, environment);
   }
 
   const worker = await t.open('/schedules?queue=mail', { environment: { PGUSER: 'worker' } });
@@ -95,19 +95,5 @@ test('few rights, a second tenant, and --read-only', async (t) => {
   assert.match(await tenant.locator('main').innerText(), /mine[^]*"mine"/);
   assert.doesNotMatch(await tenant.locator('main').innerText(), /theirs|Run now/);
 });
-
-test('version 1.1', async (t) => {
-  t.sql(`SELECT queen.create_queue('mail', 'work'), queen.schedule('mail', 'reminder', '1', delay => '1 day'),
-    queen.schedule_cron('mail', 'nightly', '@every 24h', '2')`);
-
-  const page = await t.open('/schedules');
-
-  await click(page.getByRole('row', { name: 'reminder' }), 'Run now');
-  await page.getByText('needs version 1.2').waitFor();
-  await page.goto('/schedules?queue=mail');
-  await act(page, page.getByRole('row', { name: 'reminder' }), 'Cancel');
-  await act(page, page.getByRole('row', { name: 'nightly' }), 'Remove');
-  assert.equal(t.sql("SELECT queen.next_timer('mail')"), '');
-}, { version: '1.1' });
 
 main();

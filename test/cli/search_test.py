@@ -3,7 +3,7 @@
 import copy
 import json
 
-from harness import Database, contains, equal, main, test
+from harness import contains, equal, main, test
 
 UUID = "42424242-4711-4042-8042-424242424242"
 JOB_ID = "0b9d7c1e-42ab-4711-9c42-f42e11d0a7b3"
@@ -66,20 +66,19 @@ def words(db):
 
 @test
 def envelopes(db):
-    """of a framework's job, only the arguments, the type and the id are searched, also at version 1.2"""
-    for db in db, Database("1.2"):
-        finds(db, "42", [active_job({"_aj_globalid": "gid://app/Order/42"}), task(42), task(order="42"),
-                         {**task(), "order": 42}, {"priority": 42}], [active_job(7), task(7)])
-        finds(db, "ann", [active_job("ann")], [active_job(7)])
-        named = {"ann": 1, "_aj_ruby2_keywords": ["ann"]}
-        finds(db, "ann", [active_job({**named, "to": to}) for to in ("ann", ["ann"], [[["ann"]]], [{"a": "ann"}])],
-              [active_job(named), active_job([{"a": named}]), active_job({"a": {"_aj_serialized": "Ann"}})])
-        finds(db, "42*", [active_job(["42a"])], [active_job(UUID), {**task(), "retries": 42}])
-        finds(db, "invoicejob 7", [active_job(7)], [active_job(8), task(7)])
-        for text in JOB_ID, JOB_ID[:8], "*ann*":
-            finds(db, text, [active_job()], [task()])
-        for text in UUID, "shop.step_42":
-            finds(db, text, [task()], [active_job()])
+    """of a framework's job, only the arguments, the type and the id are searched"""
+    finds(db, "42", [active_job({"_aj_globalid": "gid://app/Order/42"}), task(42), task(order="42"),
+                     {**task(), "order": 42}, {"priority": 42}], [active_job(7), task(7)])
+    finds(db, "ann", [active_job("ann")], [active_job(7)])
+    named = {"ann": 1, "_aj_ruby2_keywords": ["ann"]}
+    finds(db, "ann", [active_job({**named, "to": to}) for to in ("ann", ["ann"], [[["ann"]]], [{"a": "ann"}])],
+          [active_job(named), active_job([{"a": named}]), active_job({"a": {"_aj_serialized": "Ann"}})])
+    finds(db, "42*", [active_job(["42a"])], [active_job(UUID), {**task(), "retries": 42}])
+    finds(db, "invoicejob 7", [active_job(7)], [active_job(8), task(7)])
+    for text in JOB_ID, JOB_ID[:8], "*ann*":
+        finds(db, text, [active_job()], [task()])
+    for text in UUID, "shop.step_42":
+        finds(db, text, [task()], [active_job()])
 
 
 @test

@@ -12,7 +12,7 @@ import types
 import zlib
 from pathlib import Path
 
-from harness import PATIENCE, Database, Pooler, contains, equal, main, test, until
+from harness import PATIENCE, Pooler, contains, equal, main, test, until
 
 KINDS = ("log", "work")
 MANY = 12000  # more than two batches
@@ -68,15 +68,6 @@ def order(db):
 
 
 @test
-def old_version(_):
-    """against version 1.1"""
-    db = Database(version="1.1")
-    sends_everything(db)
-    contains(db.error("send", "work", input="text"), "needs version 1.2")
-    contains(db.error("send", "work", "-m", "1", "--max-attempts", "2"), "needs version 1.2")
-
-
-@test
 def pooled(db):
     """through a pooler"""
     with tempfile.TemporaryDirectory() as directory:
@@ -117,13 +108,12 @@ def one_message(db):
 def job_types(db):
     """jobs get a type from an option or a field, beside their other headers"""
     text = 'id,task\n1,Invoice\n2,\n3,"A ""B"" \\"\n'
-    for server in (db, Database(version="1.2")):
-        for n, options in enumerate(([], ["--headers", "{}"], ["--headers", '{"h": 1}', "--key-from", "id"],
-                                     ["--headers", '{"h": 1}', "--key-from", "id", "--dedup-key-from", "id"])):
-            server.queen("send", f"q{n}", "--create=work", "--type-from=task", "--type=Mail", *options, input=text)
-            equal(server.sql("SELECT headers ->> 'queen_type', headers ? 'h' FROM queen.dequeue(%s, 9) "
-                             "ORDER BY message -> 'id'", f"q{n}"),
-                  [(name, n > 1) for name in ("Invoice", "Mail", 'A "B" \\')])
+    for n, options in enumerate(([], ["--headers", "{}"], ["--headers", '{"h": 1}', "--key-from", "id"],
+                                 ["--headers", '{"h": 1}', "--key-from", "id", "--dedup-key-from", "id"])):
+        db.queen("send", f"q{n}", "--create=work", "--type-from=task", "--type=Mail", *options, input=text)
+        equal(db.sql("SELECT headers ->> 'queen_type', headers ? 'h' FROM queen.dequeue(%s, 9) "
+                     "ORDER BY message -> 'id'", f"q{n}"),
+              [(name, n > 1) for name in ("Invoice", "Mail", 'A "B" \\')])
     create(db)
     db.queen("send", "work", "--input=bytes", "--type=Photo", "--dedup-key=k", input=bytes(2 << 20))
     equal(arrived(db, "work", "headers ->> 'queen_type'"), ["Photo"])
@@ -257,13 +247,13 @@ def mistyped(db):
     """a queue is created only on request"""
     contains(db.error("send", "odrers", input=numbered(3)), '"odrers" does not exist', "--create")
     contains(db.error("send", "q", "--create", "work", input=numbered(3, {3: "x"})), "line 3")
-    equal(db.sql("SELECT queue FROM queen.list_queues()"), [])
+    equal(db.sql("SELECT queue FROM queen.describe_queues()"), [])
     for kind in KINDS:
         for _ in range(2):
             db.queen("send", kind, "--create", kind, "-m", '{"n": 1}', PGOPTIONS="-c queen.auto_create=off")
         equal(arrived(db, kind), [1, 1])
         db.queen("send", "empty" + kind, "--create", kind)
-        equal(db.value("SELECT kind FROM queen.list_queues() WHERE queue = %s", "empty" + kind), kind)
+        equal(db.value("SELECT kind FROM queen.describe_queues() WHERE queue = %s", "empty" + kind), kind)
     contains(db.error("send", "log", "--create", "work", "-m", "1"), "is a log queue")
 
 

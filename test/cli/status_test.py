@@ -3,7 +3,7 @@
 import os
 import tempfile
 
-from harness import Database, Pooler, Postgres, contains, equal, main, test, until
+from harness import Pooler, Postgres, contains, equal, main, test, until
 
 server = Postgres()
 os.environ["PGPORT"] = str(server.port)
@@ -67,7 +67,7 @@ def exit_status(db):
 @test
 def cron_rule(db):
     """a rule's failure leads to its job, and is dismissed; a rule is paused and resumed, and has its runs"""
-    db.sql("SELECT queen.declare_queue('mail', 'work'), queen.schedule_cron('mail', 'digest', '@every 24h', '1')")
+    db.sql("SELECT queen.declare_queue('mail', 'work'), queen.declare_cron('mail', 'digest', '@every 24h', '1')")
     db.queen("run", "mail", "--cron", "digest")
     until(lambda: db.value("SELECT count(queen.fail(message_id, receipt, 'no disk')) FROM queen.dequeue('mail')") == 1)
     run = db.rows("show", "mail", "--cron", "digest")[0]
@@ -110,12 +110,6 @@ def rights(db):
     text = db.queen("status", "--format", "table", status=ATTENTION, PGUSER="monitor").stdout.decode()
     contains(text, f"is paused (tenant {OTHER})\n", '"held" is paused\n')
     assert "\u202e" not in text
-
-
-@test
-def old_version(_):
-    """version 1.1 needs the update"""
-    contains(Database(version="1.1").error("status"), "needs version 1.2", "ALTER EXTENSION queen UPDATE")
 
 
 @test

@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 import types
 
-from harness import Database, Pooler, contains, equal, main, test, until
+from harness import Pooler, contains, equal, main, test, until
 
 ABSENT = "01a22986-7a10-7c42-8f6e-a3d9e1c24715"
 HOSTILE = "=1+1<b>'\"\\\x1b[2J\u202e"
@@ -27,7 +27,8 @@ def kill_jobs(db, *errors, queue="mail", **connection):
     ids = []
     for number, error in enumerate(errors):
         ids.append(db.value("SELECT queen.enqueue(%s, %s)", queue, json.dumps({"n": number}), **connection))
-        db.sql("SELECT queen.reject(message_id, receipt, %s) FROM queen.dequeue(%s)", error, queue, **connection)
+        db.sql("SELECT queen.retry(message_id, receipt, error => %s) FROM queen.dequeue(%s)",
+               error, queue, **connection)
     return ids
 
 
@@ -48,7 +49,7 @@ def job(db, id, columns="state"):
 
 
 def dead_errors(db, queue="mail", **connection):
-    return [row[0] for row in db.sql("SELECT error FROM queen.list_dead(%s)", queue, **connection)]
+    return [row[0] for row in db.sql("SELECT error FROM queen.search_dead(%s)", queue, **connection)]
 
 
 def count(db, *arguments, **options):
@@ -88,7 +89,7 @@ def cancel_by_id(db):
     equal((job(db, first), job(db, second)), (None, None))
     contains(db.rows("cancel", "mail", running)[0]["outcome"], "may still complete it")
     db.queen("cancel", "mail", running, "--force")
-    equal(db.value("SELECT queen.acknowledge(%s, %s)", running, receipt), False)
+    equal(db.value("SELECT queen.complete(%s, %s)", running, receipt), False)
     contains(db.error("cancel", "mail", "4711", status=2), "4711", "whole message_id")
 
 
@@ -472,7 +473,7 @@ def timers(db):
     """timers and cron rules of both kinds of queue are run and cancelled"""
     db.sql("SELECT queen.create_queue('mail', 'work'), queen.create_queue('orders')")
     for queue in ("mail", "orders"):
-        db.sql("SELECT queen.schedule(%s, k, '1', delay => '1 day'), queen.schedule_cron(%s, k, '@every 24h', '2') "
+        db.sql("SELECT queen.schedule(%s, k, '1', delay => '1 day'), queen.declare_cron(%s, k, '@every 24h', '2') "
                "FROM unnest('{é,éé,gone}'::text[]) k", queue, queue)
         for option in ("--timer", "--cron"):
             db.queen("run", queue, option, "éé")
@@ -539,28 +540,6 @@ def pooler(db):
         finally:
             bouncer.stop()
     equal((job(db, first), job(db, second)), (None, ("ready",)))
-
-
-@test
-def version_1_1(_):
-    """with version 1.1 the commands do what they can, or say what needs the update"""
-    db = Database(version="1.1")
-    ids = kill_jobs(db, "timeout\nat 1", "timeout\nat 2", "other", None)
-    kill_messages(db, "a", "b")
-    equal([(row["cause"], row["count"]) for row in db.rows("dead", "mail", "-n", "1")], [("timeout", 2), (None, 2)])
-    equal(len(db.rows("dead", "--list", "--matching", "$.n == 1", "--containing", '{"n": 1}')), 2)
-    equal(count(db, "dead", "mail", "--discard", "--error", "none", "-y"), 0)
-    equal(count(db, "dead", "mail", "--retry", "--cause", "timeout"), 2)
-    equal(count(db, "dead", "mail", ids[2], "--retry"), 1)
-    equal(count(db, "dead", "mail", "--discard", "--all", "-y"), 1)
-    equal(count(db, "dead", "orders", "--retry", "--group", "billing"), 2)
-    equal((len(pop(db, "billing")), pop(db, "audit")), (2, []))
-    db.queen("configure", "mail", "max_in_flight=2")
-    assert {"option": "max_in_flight", "value": 2} in db.rows("configure", "mail")
-    db.queen("pause", "mail")
-    for words in (["cancel", "mail", ABSENT], ["run", "mail", ABSENT], ["skip", "orders"], ["limit", "mail"],
-                  ["dead", "mail", "--retry", "--all", "--delay", "1h"]):
-        contains(db.error(*words), "needs version 1.2", "ALTER EXTENSION")
 
 
 main()

@@ -8,7 +8,7 @@ import re
 import sys
 import urllib.parse
 
-from harness import Database, contains, equal, main, test, until
+from harness import contains, equal, main, test, until
 from scrapes import series
 from site_harness import Site, address, locked
 from workers import Endpoint
@@ -101,21 +101,6 @@ def signal(db):
 
 
 @test
-def old_extension(_):
-    """version 1.3 takes a signal by id and results, and what it lacks is named"""
-    db = Database(version="1.3")
-    id = enqueue(db, "order-17")
-    db.queen("signal", "orders", id, "approval")
-    db.sql("SELECT queen.fail(%s, %s, 'broken')", *take(db))
-    for command in (["signal", "orders", "--key", "order-17", "a"], ["signal", "orders", id, "a", "--keep"],
-                    ["dead", "orders", id, "--retry", "--forget", "ship"]):
-        contains(db.error(*command), "needs version 1.4", "ALTER EXTENSION queen UPDATE")
-    add_flow(db, {"a": {"say": "7"}})
-    work(db, "parts", *SPEAKER)
-    contains(work(db, "sums", *SPEAKER), '"result": 7')
-
-
-@test
 def forget(db):
     """--forget deletes a step's failures and retries, by id, by filter and with a correction"""
     one, two, three, other = (die_of(db, step) for step in ("ship", "ship", "pack", "mail"))
@@ -174,10 +159,9 @@ def program_results(db):
 
 @test
 def which_results(db):
-    """other jobs have results with the defaults of 1.4 or --results all, where their queue keeps them"""
+    """other jobs have results where their queue keeps them, unless --results says otherwise"""
     db.sql("""SELECT queen.create_queue('kept', 'work', '{"keep_finished": "1 day"}')""")
-    for options, result in [([], None), (["--defaults", "1.4"], 7), (["--results", "all"], 7),
-                            (["--defaults", "1.4", "--results", "needed"], None)]:
+    for options, result in ([], 7), (["--results", "all"], 7), (["--results", "needed"], None):
         id = db.value("""SELECT queen.enqueue('kept', '{"say": "7"}'), queen.enqueue('plain', '{"say": "7"}')""")
         equal(work(db, "kept", "plain", *options, *SPEAKER), "7\n7\n")
         equal(db.value("SELECT result FROM queen.get_job('kept', %s)", id), result)
@@ -238,8 +222,9 @@ def url_results(db):
                      QUEEN_WEBHOOK_SECRET=base64.b64encode(b"k" * 32).decode())
             return endpoint.requests[-1]
 
-        assert "Queen-Needs" not in request_of_sum(["json"]).headers
-        request = request_of_sum(["json", "text", "cut"], "--defaults", "1.4")
+        for options in [], ["--defaults", "1.4"]:
+            assert "Queen-Needs" not in request_of_sum(["json"], *options).headers
+        request = request_of_sum(["json", "text", "cut"], "--needs", "header")
         equal(request.body, b"{}")
         equal(results_in(json.loads(urllib.parse.unquote(request.headers["Queen-Needs"]))),
               {"json": {"a": "100%"}, "text": None, "cut": None})

@@ -208,7 +208,7 @@ def jobs(db):
         tail.wait_for(lambda: len(tail.rows) > 1)
         taken, = db.sql("SELECT message_id, receipt FROM queen.dequeue('q', visibility => '1 hour')")
         tail.wait_for(lambda: len(tail.rows) > 2)
-        db.sql("SELECT queen.acknowledge(%s, %s)", *taken)
+        db.sql("SELECT queen.complete(%s, %s)", *taken)
         tail.wait_for(lambda: len(tail.rows) > 3)
     equal([(row["message"], row["state"]) for row in tail.rows],
           [(2, "ready"), (3, "ready"), (3, "running"), (3, "completed")])

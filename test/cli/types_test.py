@@ -4,7 +4,7 @@ import json
 import re
 import shlex
 
-from harness import Database, contains, equal, main, test, until
+from harness import contains, equal, main, test, until
 
 AT_ONCE = {"PGOPTIONS": "-c queen.failing_after=0"}
 TRACEBACK = "Traceback (most recent call last):\n" + '  File "a.py", line 1\n' * 60 + "OSError: disk full"
@@ -17,7 +17,9 @@ def add(db, type, count=1, end=None, error=None):
            type and json.dumps({"queen_type": type}), count)
     if end:
         more = [error] if error else []
-        db.sql(f"SELECT queen.{end}(message_id, receipt{', %s' * len(more)}) FROM queen.dequeue('q', %s)", *more, count)
+        argument = ", error => %s" if end == "retry" else ", %s"
+        db.sql(f"SELECT queen.{end}(message_id, receipt{argument * len(more)}) FROM queen.dequeue('q', %s)",
+               *more, count)
 
 
 def table(db, *arguments, **options):
@@ -31,22 +33,18 @@ def count(db, *arguments):
 
 @test
 def lists(db):
-    """lists begin with type and arguments, also at version 1.2, and scripts get them last"""
-    old = Database("1.2")
-    for one in db, old:
-        job = {"task": "shop.receipt", "args": [42], "kwargs": {"to": "ann"}, "task_id": "x"}
-        id = one.value("SELECT queen.enqueue('q', %s)::text", json.dumps(job))
-        one.sql("SELECT queen.fail(message_id, receipt, %s) FROM queen.dequeue('q')", TRACEBACK)
-        for words in ["ls", "q"], ["search", "42"], ["dead", "--list"]:
-            row = table(one, *words)[1]
-            equal((row[:2], "OSError: disk full" in row), (["shop.receipt", '[42, {"to": "ann"}]'], True))
-            equal(list(one.rows(*words)[0].items())[-2:],
-                  [("type", "shop.receipt"), ("arguments", [42, {"to": "ann"}])])
-        for command in "show", "dead":
-            equal(table(one, command, "q", id)[:2], [["type", "shop.receipt"], ["arguments", '[42, {"to": "ann"}]']])
+    """lists begin with type and arguments, and scripts get them last"""
+    job = {"task": "shop.receipt", "args": [42], "kwargs": {"to": "ann"}, "task_id": "x"}
+    id = db.value("SELECT queen.enqueue('q', %s)::text", json.dumps(job))
+    db.sql("SELECT queen.fail(message_id, receipt, %s) FROM queen.dequeue('q')", TRACEBACK)
+    for words in ["ls", "q"], ["search", "42"], ["dead", "--list"]:
+        row = table(db, *words)[1]
+        equal((row[:2], "OSError: disk full" in row), (["shop.receipt", '[42, {"to": "ann"}]'], True))
+        equal(list(db.rows(*words)[0].items())[-2:],
+              [("type", "shop.receipt"), ("arguments", [42, {"to": "ann"}])])
+    for command in "show", "dead":
+        equal(table(db, command, "q", id)[:2], [["type", "shop.receipt"], ["arguments", '[42, {"to": "ann"}]']])
     equal(table(db, "dead", "q")[1][:2], ["shop.receipt", "1"])
-    for words in ["types"], ["retrying"], ["ls", "--type", "x"], ["dead", "q", "--type", "x", "--discard", "-y"]:
-        contains(old.error(*words), "needs version 1.3")
 
     _, arguments, _, short, _ = table(db, "ls", "q", COLUMNS="80")[1]
     equal((arguments, len(short), count(db, "cancel", "q", short)), ('[42, {"to": "ann"}]', 8, 1))
@@ -58,7 +56,7 @@ def filters(db):
     """--type narrows every command that selects jobs"""
     for type in "A", 'B"', None:
         add(db, type, 2, "fail")
-        add(db, type, 3, "reject")
+        add(db, type, 3, "retry")
     equal([len(db.rows(*words, "--type", 'B"')) for words in (["ls", "q"], ["search", "1"], ["dead", "--list"],
                                                               ["retrying", "--list"], ["types"])], [5, 2, 2, 3, 1])
     equal([row["type"] for row in db.rows("ls", "q", "--type", "(none)")], [None] * 5)
@@ -74,10 +72,10 @@ def filters(db):
 @test
 def retrying(db):
     """retrying groups by type and cause, and acts on one cause"""
-    add(db, "A", 2, "reject", "timeout after 5003 ms")
-    add(db, "A", 1, "reject", "timeout after 17 ms")
-    add(db, "A", 2, "reject", TRACEBACK)
-    add(db, "B", 1, "reject", "timeout after 1 ms")
+    add(db, "A", 2, "retry", "timeout after 5003 ms")
+    add(db, "A", 1, "retry", "timeout after 17 ms")
+    add(db, "A", 2, "retry", TRACEBACK)
+    add(db, "B", 1, "retry", "timeout after 1 ms")
     add(db, "A")
     db.sql("SELECT queen.create_queue('log', 'log')")
     timeout = "timeout after ? ms"
@@ -99,7 +97,7 @@ def retrying(db):
 @test
 def running(db):
     """a retry does not count as running, and a small selection is shown whole"""
-    add(db, "A", 10, "reject", "boom")
+    add(db, "A", 10, "retry", "boom")
     assert until(lambda: db.rows("ls")[0]["in_flight"] == db.rows("ls")[0]["retrying"] == 10)
     equal([row[3:5] for row in table(db, "ls")], [["running", "retrying"], ["0", "10"]])
     contains(db.error("cancel", "q", "--all", status=2), "All of them")
@@ -125,8 +123,8 @@ def samples(db):
 @test
 def failing(db):
     """types and status name what fails or is postponed, and the command that lists it"""
-    add(db, "Fine", 3, "acknowledge")
-    add(db, "Invoice's", 20, "reject", "no such column")
+    add(db, "Fine", 3, "complete")
+    add(db, "Invoice's", 20, "retry", "no such column")
     add(db, "Later", 12, "postpone", "1 hour")
     db.sql("CREATE ROLE looker LOGIN; SELECT queen.grant_reader('looker')")
     equal([(row["type"], row["state"], row["completed"], row["failed"])

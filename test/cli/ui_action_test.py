@@ -2,7 +2,7 @@
 # tier: quick
 import json
 
-from harness import Database, contains, equal, main, test
+from harness import contains, equal, main, test
 from site_harness import PAUSE, Site, address
 
 RETRY = address("/action", do="retry-dead", queue="mail", all="yes")
@@ -17,7 +17,7 @@ def kill(db, count, queue="mail"):
 
 
 def dead(db, queue="mail"):
-    return db.value("SELECT count(*) FROM queen.list_dead(%s)", queue)
+    return db.value("SELECT count(*) FROM queen.search_dead(%s)", queue)
 
 
 @test
@@ -120,20 +120,6 @@ def text(db):
         visitor.confirm(address("/action", do="discard-dead", queue=name, id=job))
         equal(dead(db, name), 0)
         contains(visitor.get("/action?do=%1B%FF%00").text, 'unknown action "\\x1b\\xff')
-
-
-@test
-def old_version(_):
-    """against version 1.1 it does what it can, names the update, and sees it at once"""
-    db = Database(version="1.1")
-    db.sql("""SELECT queen.create_queue('mail', 'work'), queen.enqueue('mail', '{}')""")
-    cancel = address("/action", do="cancel-jobs", queue="mail", all="yes")
-    with Site(db) as site:
-        visitor = site.visitor()
-        contains(visitor.outcome(visitor.confirm(PAUSE)).text, 'Paused queue "mail".')
-        contains(visitor.get(cancel).text, "ALTER EXTENSION queen UPDATE")
-        db.sql("ALTER EXTENSION queen UPDATE")
-        equal(visitor.get(cancel).status, 200)
 
 
 main()

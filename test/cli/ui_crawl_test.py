@@ -7,7 +7,7 @@ import re
 import subprocess
 import tempfile
 
-from harness import Database, Pooler, Postgres, contains, equal, main, test
+from harness import Pooler, Postgres, contains, equal, main, test
 from servers import AS_USER
 from site_harness import PAUSE, Site, add_role, fill, is_paused
 
@@ -114,17 +114,6 @@ def heads(db):
             equal(client.getresponse().status, 200)
         finally:
             metrics.terminate()
-
-
-@test
-def old_version(_):
-    """against version 1.1, a page that cannot be shown names the update"""
-    db = Database(version="1.1")
-    db.sql("SELECT queen.create_queue('mail', 'work'), queen.enqueue('mail', '{}'), queen.push('orders', '{}')")
-    with Site(db) as site:
-        answers = site.visitor().crawl(*START)
-        equal([link for link, answer in answers.items() if answer.status >= 500 and "UPDATE" not in answer.text], [])
-        equal(answers["/"].status, 200)
 
 
 @test

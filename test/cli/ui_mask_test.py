@@ -2,7 +2,7 @@
 # tier: more
 import json
 
-from harness import Database, contains, equal, main, test
+from harness import contains, equal, main, test
 from site_harness import Site, address
 
 SECRET = "Hunter"
@@ -27,7 +27,7 @@ def fill(db):
         db.sql(f"SELECT queen.{end} FROM queen.dequeue('mail', 10)", ERROR)
     for queue in ("mail", "orders"):
         db.sql("SELECT queen.schedule(%s, 'once', %s, delay => '1 day')", queue, json.dumps(FIELDS))
-        db.sql("SELECT queen.schedule_cron(%s, 'yearly', '0 0 1 1 *', %s)", queue, json.dumps(FIELDS))
+        db.sql("SELECT queen.declare_cron(%s, 'yearly', '0 0 1 1 *', %s)", queue, json.dumps(FIELDS))
     db.sql("SELECT queen.push('orders', %s, headers => %s)", json.dumps(FIELDS), HEADERS)
     db.sql("SELECT queen.nack(lease, error => %s) FROM queen.pop('orders', 'billing')", ERROR)
     db.sql("SELECT queen.collect()")
@@ -81,9 +81,8 @@ def pairs(db):
 
 
 @test
-def all_of_old_version(_):
-    """with --mask all no content or error is shown, but types are, with version 1.2 too"""
-    db = Database(version="1.2")
+def all_masked(db):
+    """with --mask all no content or error is shown, but types are"""
     fill(db)
     pages = everything(db, "--mask", "all")
     equal([having(pages, text) for text in (SECRET, "in plain sight", "no account", "do=correct")], [[]] * 4)

@@ -2,7 +2,6 @@
 # tier: more
 import fcntl
 import graphlib
-import json
 import os
 import re
 import socket
@@ -10,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 from harness import PATIENCE, Database, contains, equal, main, test
-from workers import ANY_PORT, HELD, Endpoint, Worker, create, dead, is_running, is_waiting, lines, send, wait
+from workers import HELD, Endpoint, Worker, create, dead, is_running, is_waiting, lines, send, wait
 
 BOTH = ["jobs", "log"]
 
@@ -79,29 +78,12 @@ def one_line(db: Database) -> None:
 
 
 @test
-def default_retries(db: Database) -> None:
-    """the worker warns when retries that nobody has chosen bury a message"""
-    def notes(*options: str) -> str:
-        db.sql("SELECT queen.enqueue('jobs', '1')")
-        for _ in range(4):
-            db.sql("SELECT queen.retry(message_id, receipt, delay => '0') FROM queen.dequeue('jobs')")
-        done = db.queen("work", "jobs", "-n", "1", *options, "--", "false")
-        equal(json.loads(done.stdout)["outcome"], "dead")
-        return done.stderr.decode()
-
-    contains(notes(), "--retries standard")
-    equal(notes("--retries", "queue"), "")
-    db.queen("configure", "jobs", "max_delivery_attempts=5")
-    equal(notes(), "")
-
-
-@test
 def standard_retries(db: Database) -> None:
-    """--retries standard yields to an admin, holds for its own group, and survives export and import"""
+    """the standard retries yield to an admin, hold for their own group, and survive export and import"""
     send(db, 1)
     db.sql("SELECT queen.subscribe('log', 'other')")
     db.queen("configure", "jobs", "retry_delay_max=1min", "worker_timeout=2min", "time_limit=1h")
-    db.queen("work", *BOTH, "--retries", "standard", "--until-empty", "--", "true")
+    db.queen("work", *BOTH,  "--until-empty", "--", "true")
     for queue in BOTH:
         db.queen("import", "--queue", f"{queue}2", input=db.queen("export", queue).stdout)
     options = {row["option"]: (row["value"], row["source"]) for row in db.rows("configure", "jobs2")}
@@ -110,6 +92,16 @@ def standard_retries(db: Database) -> None:
     equal(db.rows("configure", "jobs2"), db.rows("configure", "jobs"))
     equal(db.sql("""SELECT value, source FROM unnest('{default,other}'::text[]) g, queen.list_options('log2', g)
         WHERE name = 'max_deliveries'"""), [(1000, "library"), (5, "server")])
+
+
+@test
+def unlimited(db: Database) -> None:
+    """--retries unlimited holds for the worker's group, and --start latest leaves out the backlog"""
+    db.sql("SELECT queen.push('events', '1')")
+    equal(db.rows("work", "events", "-g", "g", "--until-empty", "--retries=unlimited", "--start=latest",
+                  "--", "false"), [])
+    equal(db.value("SELECT value FROM queen.list_options('events', 'g') WHERE name = 'max_deliveries'"), "unlimited")
+    contains(db.error("work", "events", "--start=now", "--", "true", status=2), "earliest", "latest")
 
 
 @test
@@ -201,7 +193,7 @@ def one_right(db: Database) -> None:
     """a right that is revoked stops only its own queue"""
     create(db)
     db.sql("CREATE ROLE mailer LOGIN; SELECT queen.grant_consumer('mailer', q) FROM unnest(%s) q", BOTH)
-    with Worker(db, *BOTH, "--retries", "standard", "--", "true", PGUSER="mailer") as worker:
+    with Worker(db, *BOTH,  "--", "true", PGUSER="mailer") as worker:
         worker.wait(lambda: is_waiting(db))
         db.sql("SELECT queen.revoke_consumer('mailer', 'jobs')")
         send(db, 1)
@@ -209,23 +201,6 @@ def one_right(db: Database) -> None:
         send(db, 2)
         equal(worker.outcomes(2), [("log", 1, "completed")] * 2)
         worker.stop()
-
-
-@test
-def not_updated(_: Database) -> None:
-    """against version 1.2 the worker says once what it waits for, and starts after the update"""
-    db, update = Database(version="1.2"), "ALTER EXTENSION queen UPDATE"
-    send(db, 1)
-    contains(db.error("work", *BOTH, "--until-empty", "--", "true"), update)
-    contains(db.error("workers", "--processes"), update)
-    with Worker(db, *BOTH, "--", "true", QUEEN_HEALTH=ANY_PORT) as worker:
-        worker.wait(lambda: update in worker.notes())
-        equal([worker.probe(path)[0] for path in ("/live", "/ready", "/")], [200, 503, 404])
-        db.sql(update)
-        equal(worker.outcomes(2), [(queue, 1, "completed") for queue in BOTH])
-        worker.wait(lambda: worker.probe("/ready") == (200, "ok"))
-        worker.stop()
-        equal(worker.notes().count(update), 1)
 
 
 @test

@@ -61,7 +61,7 @@ def fail(db, queue, texts, *handler):
     db.sql("""SELECT queen.create_queue(%s, 'work', '{"max_delivery_attempts": 1}')""", queue)
     db.sql("SELECT queen.enqueue_bytes(%s, convert_to(text, 'UTF8')) FROM unnest(%s) text", queue, list(texts))
     db.queen("work", queue, "-n", str(len(texts)), *handler)
-    return db.sql("SELECT error, queen.error_cause(error) FROM queen.list_dead(%s) ORDER BY message_id", queue)
+    return db.sql("SELECT error, queen.error_cause(error) FROM queen.search_dead(%s) ORDER BY message_id", queue)
 
 
 @test

@@ -283,7 +283,7 @@ def mix(db):
 
     def is_drained():
         return not db.sql("""SELECT 1 FROM queen.list_groups('log') WHERE lag > 0
-            UNION ALL SELECT 1 FROM queen.count_messages('jobs') WHERE ready + in_flight > 0""")
+            UNION ALL SELECT 1 FROM queen.count_jobs('jobs', 'ready, running, retrying, scheduled') WHERE count > 0""")
 
     chance, effects, total, partitions = random.Random(SEED), {}, 0, 6
     create(db, lease=2, attempts=1000, worker_timeout=0)

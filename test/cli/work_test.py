@@ -11,9 +11,9 @@ from pathlib import Path
 
 import psycopg2
 
-from harness import PATIENCE, Database, contains, equal, main, test
-from workers import (HELD, TRACEPARENT, TRACESTATE, Worker, children_named, create, dead, end_sessions, is_running,
-                     is_waiting, lines, next_attempts, send, wait)
+from harness import PATIENCE, contains, equal, main, test
+from workers import (HELD, TRACEPARENT, TRACESTATE, Worker, children_named, content_key, create, dead, end_sessions,
+                     is_running, is_waiting, lines, next_attempts, send, wait)
 
 BOTH = ["jobs", "log"]
 EXIT = ["sh", "-c", 'read status; exit "$status"']
@@ -43,12 +43,14 @@ def inputs(db):
         equal((worker.directory / "jobs.input").read_text(), message + "\n")
         equal((worker.directory / "log.input").read_bytes(), bytes(range(256)))
         equal(variables(worker, "jobs"), {
-            "QUEEN_QUEUE": "jobs", "QUEEN_MESSAGE_ID": job, "QUEEN_IDEMPOTENCY_KEY": job, "QUEEN_ATTEMPT": "1",
+            "QUEEN_QUEUE": "jobs", "QUEEN_MESSAGE_ID": job, "QUEEN_ATTEMPT": "1",
+            "QUEEN_IDEMPOTENCY_KEY": content_key(job, message.encode()),
             "QUEEN_CONTENT_TYPE": "application/json", "QUEEN_KEY": "a b", "QUEEN_TYPE": "$(a)",
             "QUEEN_HEADERS": '{"queen_key": "a b", "queen_type": "$(a)"}'})
         contains([row["type"] for row in worker.log()], "$(a)")
         equal(variables(worker, "log"), {
-            "QUEEN_QUEUE": "log", "QUEEN_MESSAGE_ID": pushed, "QUEEN_IDEMPOTENCY_KEY": pushed, "QUEEN_ATTEMPT": "1",
+            "QUEEN_QUEUE": "log", "QUEEN_MESSAGE_ID": pushed, "QUEEN_ATTEMPT": "1",
+            "QUEEN_IDEMPOTENCY_KEY": content_key(pushed, bytes(range(256))),
             "QUEEN_CONTENT_TYPE": "application/octet-stream", "QUEEN_GROUP": "billing", "QUEEN_PARTITION": "p; é",
             "QUEEN_OFFSET": "0", "QUEEN_HEADERS": headers, "QUEEN_TRACEPARENT": TRACEPARENT, "TRACEPARENT": TRACEPARENT,
             "QUEEN_TRACESTATE": TRACESTATE, "TRACESTATE": TRACESTATE})
@@ -108,7 +110,7 @@ def other_encoding(db):
     db.sql("CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0")
     db.sql("CREATE EXTENSION queen; SELECT queen.enqueue('jobs', '\"é\"')", dbname="latin")
     drain(db, "jobs", "-d", "latin", "--", "sh", "-c", '[ "$(cat)" = \'"é"\' ] && echo 5€ >&2; exit 65')
-    equal(db.value("SELECT error FROM queen.list_dead('jobs')", dbname="latin"), "exit status 65: 5???")
+    equal(db.value("SELECT error FROM queen.search_dead('jobs')", dbname="latin"), "exit status 65: 5???")
     db.sql("DROP DATABASE latin WITH (FORCE)")
 
 
@@ -386,7 +388,7 @@ def locked(db):
 
 @test
 def until_empty(db):
-    """--until-empty waits for retries and for other workers, but not for scheduled jobs"""
+    """--until-empty waits for retries, postponed jobs and other workers, but not for scheduled jobs"""
     create(db, retry_delay="300 ms")
     send(db, 1)
     db.sql("SELECT queen.enqueue('jobs', '0', delay => '1 hour')")
@@ -396,19 +398,27 @@ def until_empty(db):
     with Worker(db, *BOTH, "--until-empty", "--", "true") as worker:
         worker.log(1)
         worker.wait(lambda: is_waiting(db))
-        db.sql("SELECT queen.acknowledge(%s, %s)", job, receipt)
+        db.sql("SELECT queen.complete(%s, %s)", job, receipt)
         worker.end()
+    # it is due after the scheduled job, whose state it shares
+    send(db, 0, queues=["jobs"])
+    [(job, _)] = db.sql("SELECT message_id, queen.postpone(message_id, receipt, '2 hours') FROM queen.dequeue('jobs')")
+    with Worker(db, "jobs", "--until-empty", "--", "true") as worker:
+        worker.wait(lambda: is_waiting(db))
+        db.sql("SELECT queen.run_job('jobs', %s)", job)
+        worker.end()
+        equal(worker.outcomes(), [("jobs", 1, "completed")])
 
 
 @test
-def redrive(db):
-    """the idempotency key stays through retries and redrives"""
+def same_key(db):
+    """the idempotency key stays through retries, also those of dead letters"""
     create(db, attempts=2)
     send(db, 1)
     keys = set()
     for _ in range(2):
         keys |= {row["error"] for row in drain(db, *BOTH, "--", "sh", "-c", "echo $QUEEN_IDEMPOTENCY_KEY >&2; exit 1")}
-        equal(db.sql("SELECT queen.redrive('jobs'), queen.redrive('log')"), [(1, 1)])
+        equal(db.sql("SELECT queen.retry_dead(q, before => 'infinity') FROM unnest(%s) q", BOTH), [(1,), (1,)])
     equal(len(keys), 2)
 
 
@@ -430,12 +440,6 @@ def rights(db):
         db.sql("SELECT queen.revoke_consumer('billing', 'jobs')")
         worker.end(1)
         contains(worker.notes(), "permission denied")
-
-
-@test
-def old_version(_):
-    """against version 1.1 it says what needs the update"""
-    contains(Database(version="1.1").error("work", "jobs", "--", "true"), "needs version 1.2", "ALTER EXTENSION")
 
 
 @test

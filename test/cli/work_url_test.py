@@ -1,7 +1,6 @@
 """queen work with a URL."""
 # tier: more
 import base64
-import hashlib
 import hmac
 import itertools
 import json
@@ -14,7 +13,7 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from harness import contains, equal, main, test
-from workers import TRACEPARENT, TRACESTATE, Endpoint, Worker, create, dead, next_attempts, send
+from workers import TRACEPARENT, TRACESTATE, Endpoint, Worker, content_key, create, dead, next_attempts, send
 
 BOTH = ["jobs", "log"]
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"   # of the test vector of Standard Webhooks
@@ -42,11 +41,13 @@ def request(db):
               ["completed"] * 3)
     first, second, third = endpoint.requests
     equal((first.body, second.body, third.body), (b'{"n": 1.10}', bytes(range(256)) * 5000, b""))
+    job_key, pushed_key = content_key(job, first.body), content_key(pushed, second.body)
     for got, expected in [
-            (first, {"Content-Type": "application/json", "Idempotency-Key": job, "webhook-id": job,
+            (first, {"Content-Type": "application/json", "Idempotency-Key": job_key, "webhook-id": job_key,
                      "Queen-Queue": "jobs", "Queen-Key": "alice", "Queen-Partition": None, "traceparent": None,
                      "webhook-signature": None, "Queen-Type": "mail%0D%0AX-Shop: 8"}),
-            (second, {"Content-Type": "application/octet-stream", "Idempotency-Key": pushed, "Queen-Message-Id": pushed,
+            (second, {"Content-Type": "application/octet-stream", "Idempotency-Key": pushed_key,
+                      "Queen-Message-Id": pushed,
                       "Queen-Group": "hooks", "Queen-Partition": "p", "Queen-Offset": "0", "Queen-Attempt": "1",
                       "Queen-Headers": json.dumps(headers), "X-Shop": "7", "Expect": None, **headers})]:
         equal({name: got.headers[name] for name in expected}, expected)
@@ -72,7 +73,7 @@ def signed(db):
 
 @test
 def statuses(db):
-    """2xx completes, 422 is dead at once, and others are retried with the same key, also after a redrive"""
+    """2xx completes, 422 is dead at once, and others are retried with the same key, also as dead letters"""
     create(db, attempts=2)
     send(db, 200, 422, 500, 404, 299)
     with Endpoint(lambda request: (int(request.body), {}, b"no \xff amount \0")) as endpoint:
@@ -80,7 +81,7 @@ def statuses(db):
             rows = drain(db, endpoint, *BOTH)
             equal(dead(db), [(queue, status, attempts, f"HTTP status {status}: no \\xff amount \\x00")
                              for queue in BOTH for status, attempts in [(404, 2), (422, 1), (500, 2)]])
-            db.sql("SELECT queen.redrive('jobs'), queen.redrive('log')")
+            db.sql("SELECT queen.retry_dead(q, before => 'infinity') FROM unnest(%s) q", BOTH)
     assert all(row["error"].startswith("HTTP status") for row in rows)
     equal(len({one.headers["Idempotency-Key"] for one in endpoint.requests}), 10)
 
@@ -198,7 +199,7 @@ def failing(db):
     with Endpoint(lambda request: 500) as endpoint, Worker(db, "jobs", "--url", endpoint.url) as worker:
         worker.log(14)
         # the pauses so far make 1.5 s; a slow machine only makes them longer
-        assert db.value("SELECT max(dead_at) - min(dead_at) > '1.4 s' FROM queen.list_dead('jobs')")
+        assert db.value("SELECT max(dead_at) - min(dead_at) > '1.4 s' FROM queen.search_dead('jobs')")
         assert len(dead(db)) < 30
 
 
@@ -264,17 +265,17 @@ def silent_tunnel(db):
 
 @test
 def corrected(db):
-    """with --idempotency-key content, a correction gets a new key, and a retry or a redrive does not"""
+    """a correction gets a new idempotency key, and a retry does not"""
     create(db, attempts=2)
     job = db.value("""SELECT (queen.enqueue_array('jobs', ARRAY['{"to":"ann"}']))[1]""")
     with Endpoint(lambda request: 400) as endpoint:
-        drain(db, endpoint, "jobs", "--idempotency-key", "content")
+        drain(db, endpoint, "jobs")
         contains(db.rows("run", "jobs", job, "--message", "2")[0]["outcome"], "idempotency key is the same")
         for _ in range(2):
-            drain(db, endpoint, "jobs", "--idempotency-key", "content")
-            db.sql("SELECT queen.redrive('jobs')")
-    equal([one.headers["Idempotency-Key"][:8] for one in endpoint.requests],
-          [hashlib.sha256((job + body).encode()).hexdigest()[:8] for body in ['{"to": "ann"}'] * 2 + ["2"] * 4])
+            drain(db, endpoint, "jobs")
+            db.sql("SELECT queen.retry_dead('jobs', before => 'infinity')")
+    equal([one.headers["Idempotency-Key"] for one in endpoint.requests],
+          [content_key(job, body) for body in [b'{"to": "ann"}'] * 2 + [b"2"] * 4])
 
 
 @test

@@ -1,6 +1,7 @@
 """What the tests of queen work share: a worker in the background, programs that wait for the test, and an endpoint."""
 import collections
 import contextlib
+import hashlib
 import http.client
 import http.server
 import json
@@ -9,6 +10,7 @@ import signal
 import subprocess
 import tempfile
 import threading
+import uuid
 from pathlib import Path
 
 from harness import PATIENCE, equal, until
@@ -47,9 +49,16 @@ def send(db, *messages, queues=("jobs", "log"), partition="p", headers=None):
         db.sql("SELECT queen.push('log', message, %s, " + each, partition, *arguments)
 
 
+def content_key(first_id, body):
+    """The idempotency key of a message. Endpoints store these, so the formula must never change."""
+    digest = bytearray(hashlib.sha256(first_id.encode() + body).digest()[:16])
+    digest[6], digest[8] = digest[6] & 0x0f | 0x80, digest[8] & 0x3f | 0x80
+    return str(uuid.UUID(bytes=bytes(digest)))
+
+
 def dead(db):
     return db.sql("""SELECT q, message, attempts, error
-        FROM unnest('{jobs,log}'::text[]) q, queen.list_dead(q) ORDER BY 1, 2""")
+        FROM unnest('{jobs,log}'::text[]) q, queen.search_dead(q) ORDER BY 1, 2""")
 
 
 def next_attempts(db):

@@ -1,19 +1,19 @@
 #!/usr/bin/env bash
-# celery.sh [test|package]: the transport for Celery. Runs inside tools/with_server.sh.
+# celery.sh [test|test-oldest|package]: the transport for Celery. Runs inside tools/with_server.sh.
 #
-#   test      clients/python/tests/celery_broker with the newest Celery and, where the version matters, the oldest; the manual's examples
-#   package   the package from its wheel: queen:// needs no import, and a worker runs a task
+#   test         clients/python/tests/celery_broker with the newest Celery, and the manual's examples
+#   test-oldest  the tests for which the version matters, with the oldest Celery
+#   package      the package from its wheel: queen:// needs no import, and a worker runs a task
 #
 # python.sh lints the transport with the rest of the package. TESTS=test_running.py runs only that file.
-# tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
 action=${1:-test}
 case $action in
-	test | package) ;;
+	test | test-oldest | package) ;;
 	lint) exec test/clients/python.sh lint ;;
-	*) die "usage: test/clients/celery.sh [test|lint|package]" ;;
+	*) die "usage: test/clients/celery.sh [test|test-oldest|lint|package]" ;;
 esac
 [ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh"
 tools/need.sh celery >&2
@@ -27,8 +27,7 @@ export PYTHONDONTWRITEBYTECODE=1 PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
-# suite PYTHON FILE…: the tests spend much of their time waiting for workers, so several suites run at once.
-# One that hangs is aborted, and so prints the stacks of its threads.
+# suite PYTHON ARGUMENT…: one that hangs is aborted, and so prints the stacks of its threads.
 suite() {
 	local out
 	out=$(mktemp -p "$scratch")
@@ -38,31 +37,28 @@ suite() {
 	mv "$out" "$out.verdicts"
 }
 
+# run_tests PYTHON ARGUMENT…: two suites run at once, each with every other file
 run_tests() {
-	local python oldest=/usr/bin/python3
-	[ -z "$newest" ] || oldest=$(tools/need_conda.sh python-oldest)/python
 	clients/python/tests/celery_broker/entry_points.py "$scratch/site"
 	# In a copy, each of the many workers need not compile the package again.
 	cp -r clients/python/src/{pg_queen,kombu_queen.py} "$scratch/site"
-	for python in "$oldest" $newest; do "$python" -m compileall -q "$scratch/site"; done
+	"$1" -m compileall -q "$scratch/site"
 	export PYTHONPATH=$scratch/site
 	(
 		cd clients/python/tests/celery_broker
 		if [ -n "${TESTS:-}" ]; then
 			# shellcheck disable=SC2086 # a list
-			for python in "$oldest" $newest; do suite "$python" $TESTS; done
+			suite "$1" $TESTS
 			exit
 		fi
-		suite "${newest:-/usr/bin/python3}" test_sending.py test_running.py test_helpers.py test_settings.py test_codec.py test_needed.py &
-		suite "${newest:-/usr/bin/python3}" test_workers.py test_types.py test_internals.py test_defaults.py &
-		suite "${newest:-/usr/bin/python3}" test_connections.py test_transactions.py test_trouble.py test_statements.py &
-		suite "${newest:-/usr/bin/python3}" test_results.py test_django.py test_other_backends.py test_progress.py &
-		[ -z "$newest" ] || suite "$oldest" -m 'not any_celery' &
+		for lane in 1 2; do
+			mapfile -t files < <(printf '%s\n' test_*.py | sed -n "$lane~2p")
+			suite "$@" "${files[@]}" &
+		done
 		wait
 	)
 	cat "$scratch"/*.verdicts
 	! grep -q '^not ok' "$scratch"/*.verdicts || failed=1
-	[ -n "${TESTS:-}" ] || DOCS_PYTHON=${newest:-/usr/bin/python3} test/docs/examples.py --suite celery || failed=1
 }
 
 use_package() {
@@ -83,7 +79,11 @@ use_package() {
 }
 
 if [ "$action" = test ]; then
-	run_tests
+	run_tests "${newest:-/usr/bin/python3}"
+	[ -n "${TESTS:-}" ] || DOCS_PYTHON=${newest:-/usr/bin/python3} test/docs/examples.py --suite celery || failed=1
+elif [ "$action" = test-oldest ] && [ -n "$newest" ]; then
+	oldest=$(tools/need_conda.sh python-oldest)
+	run_tests "$oldest/python" -m 'not any_celery'
 elif [ -n "$newest" ]; then
 	use_package >"$scratch/log" 2>&1 & # in a condition, set -e would not apply to it
 	findings=

@@ -1,15 +1,9 @@
 #!/usr/bin/env bash
-# codecs.sh [test]: docs/reference/encryption.md, with whose codecs each library reads what the others wrote. Runs inside
+# codecs.sh: docs/reference/encryption.md, with whose codecs each library reads what the others wrote. Runs inside
 # tools/with_server.sh.
-# tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
-case ${1:-test} in
-	test) ;;
-	package) exit 0 ;; # each library's own script tests its package
-	*) die "usage: test/clients/codecs.sh [test]" ;;
-esac
 [ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh"
 
 skip() { say "ok codecs # SKIP not available: $1" && exit 0; }

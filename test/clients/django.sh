@@ -1,19 +1,19 @@
 #!/usr/bin/env bash
-# django.sh [test|package]: the backend for Django's tasks. Runs inside tools/with_server.sh.
+# django.sh [test|test-oldest|package]: the backend for Django's tasks. Runs inside tools/with_server.sh.
 #
-#   test      clients/python/tests/django_project with the newest and the oldest Django, and the projects that the manual's pages on Django make
-#   package   the package from its wheel, in a new project outside the checkout
+#   test         clients/python/tests/django_project with the newest Django, and the projects that the manual's pages on Django make
+#   test-oldest  those tests with the oldest Django
+#   package      the package from its wheel, in a new project outside the checkout
 #
 # python.sh lints the backend with the rest of the package. TESTS=tests.test_worker runs only that module.
-# tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
 action=${1:-test}
 case $action in
-	test | package) ;;
+	test | test-oldest | package) ;;
 	lint) exec test/clients/python.sh lint ;;
-	*) die "usage: test/clients/django.sh [test|lint|package]" ;;
+	*) die "usage: test/clients/django.sh [test|test-oldest|lint|package]" ;;
 esac
 [ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh"
 if ! command -v micromamba >/dev/null; then
@@ -47,12 +47,17 @@ use_package() {
 # manual_block COMMENT: the first block after that comment
 manual_block() { awk -v mark="<!-- $1 -->" '$0 == mark { found = 1 } found && /^```/ { if (fences++) exit; next } fences' "$TOP/docs/guide/django.md"; }
 
-if [ "$action" = test ]; then
+# run_tests BIN
+run_tests() {
+	# shellcheck disable=SC2086 # a list
+	(cd clients/python/tests/django_project && PYTHONPATH=$TOP/clients/python/src "$1/python" manage.py test --noinput -v 0 ${TESTS:-}) || failed=1
+}
+
+if [ "$action" = test-oldest ]; then
 	oldest=$(tools/need_conda.sh django-oldest)
-	for python in {"$bin","$oldest"}/python; do
-		# shellcheck disable=SC2086 # a list
-		(cd clients/python/tests/django_project && PYTHONPATH=$TOP/clients/python/src "$python" manage.py test --noinput -v 0 ${TESTS:-}) || failed=1
-	done
+	run_tests "$oldest"
+elif [ "$action" = test ]; then
+	run_tests "$bin"
 	[ -n "${TESTS:-}" ] || DOCS_PYTHON=$bin/python test/docs/examples.py --suite django || failed=1
 else
 	scratch=$(mktemp -d)

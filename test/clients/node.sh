@@ -1,19 +1,20 @@
 #!/usr/bin/env bash
-# node.sh [test|lint|package]: the library for Node. test and package run inside tools/with_server.sh.
+# node.sh [test|test-oldest|lint|package]: the library for Node. All but lint run inside tools/with_server.sh.
 #
-#   test      clients/node/test with the newest dependencies, a part with the oldest, and the examples of docs/*/node.md.
-#             TESTS="jobs logs" runs only these files
-#   lint      ESLint, and the compiler on test/*types.*, where wrong payloads must not compile
-#   package   the package from its file and from a git URL, each in an empty project outside the checkout
-# tier: more
+#   test         clients/node/test with the newest Node, drivers and ORMs, and the examples of docs/*/node.md
+#   test-oldest  the files that depend on those, with the oldest ones
+#   lint         ESLint, and the compiler on test/*types.*, where wrong payloads must not compile
+#   package      the package from its file and from a git URL, each in an empty project outside the checkout
+#
+# TESTS="jobs logs" runs only these files.
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
 action=${1:-test}
 case $action in
-	test | package) [ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh" ;;
+	test | test-oldest | package) [ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh" ;;
 	lint) ;;
-	*) die "usage: test/clients/node.sh [test|lint|package]" ;;
+	*) die "usage: test/clients/node.sh [test|test-oldest|lint|package]" ;;
 esac
 tools/need.sh npm >&2 || true
 if ! command -v npm >/dev/null; then
@@ -45,18 +46,18 @@ check() {
 	verdict "node: $1" "$findings"
 }
 
-# run_files LABEL NAME…: the files mostly wait, so they run side by side, however few the processors
+# run_files LABEL NAME…: two at a time
 run_files() {
-	local name limit=$((3 * ${PG_TEST_TIMEOUT_DEFAULT:-180}))
-	declare -A pids
-	for name in ${TESTS:-${@:2}}; do
-		PYTHONPATH=$TOP/test/cluster timeout "$limit" node --test-reporter=tap "test/$name.test.js" >"$name.tap" 2>&1 &
-		pids[$name]=$!
-	done
-	for name in $(printf '%s\n' "${!pids[@]}" | sort); do
-		if wait "${pids[$name]}"; then
+	local name files status limit=$((3 * ${PG_TEST_TIMEOUT_DEFAULT:-180}))
+	read -ra files <<<"${TESTS:-${*:2}}"
+	# shellcheck disable=SC2016 # the inner shell expands them
+	printf '%s\n' "${files[@]}" | PYTHONPATH=$TOP/test/cluster xargs -n 1 -P 2 sh -c \
+		'timeout "$0" node --test-reporter=tap "test/$1.test.js" >"$1.tap" 2>&1; echo $? >"$1.status"' "$limit"
+	for name in "${files[@]}"; do
+		status=$(<"$name.status")
+		if [ "$status" = 0 ]; then
 			sed -n "s/^ok [0-9]* - /ok $1 $name: /p" "$name.tap"
-		elif [ $? = 124 ]; then # a worker takes the signal for a request to stop, so what fails after that misleads
+		elif [ "$status" = 124 ]; then # a worker takes the signal for a request to stop, so what fails after that misleads
 			verdict "$1 $name" "$(say "it has timed out after $limit s"; grep '^ *\(not \)\?ok' "$name.tap" | tail -n 40 || true)"
 		else
 			verdict "$1 $name" "$({ grep -A 60 '^ *not ok' "$name.tap" || tail -n 300 "$name.tap"; } && say "it has failed")"
@@ -78,12 +79,19 @@ run_tests() {
 	mapfile -t all < <(names test/*.test.js | sed 's/\.test$//')
 	if command -v micromamba >/dev/null; then
 		run_pinned newest "${all[@]}"
-		run_pinned oldest client defaults flows jobs logs orms outages steps
 	else
-		say "ok node, oldest and newest # SKIP not available: micromamba"
+		say "ok node, newest # SKIP not available: micromamba"
 		run_files node "${all[@]}"
 	fi
 	[ -n "${TESTS:-}" ] || (cd "$TOP" && test/docs/examples.py --suite node) || failed=1
+}
+
+run_oldest() {
+	if command -v micromamba >/dev/null; then
+		run_pinned oldest client defaults flows jobs logs orms outages steps
+	else
+		say "ok node, oldest # SKIP not available: micromamba"
+	fi
 }
 
 # The root's package.json stands in for the library's, with other paths.
@@ -135,6 +143,7 @@ from_git() {
 
 case $action in
 	test) run_tests ;;
+	test-oldest) run_oldest ;;
 	lint)
 		check eslint node_modules/.bin/eslint --max-warnings 0 .
 		typed=(test/types.ts)

@@ -1,19 +1,20 @@
 #!/usr/bin/env bash
-# python.sh [test|test-current|test-oldest|cluster|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
+# python.sh [test|test-current|test-newest|test-oldest|cluster|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
 #
-#   test          its tests and the manual's examples, with Debian's Python and psycopg
-#   test-current  the same with the newest Python, drivers and frameworks, and tests/current, tests/speed and tests/flows,
-#                 and the examples that need those drivers
-#   test-oldest   its tests with the oldest ones
+#   test          the basic tests and the manual's examples, with Debian's Python and psycopg
+#   test-current  all other tests and examples, with the newest Python, drivers and frameworks
+#   test-newest   both of these, with the newest ones
+#   test-oldest   tests/test_*.py with the oldest ones
 #   cluster       its tests with several servers, which they start; further arguments are for pytest
 #   lint          ruff and mypy, also on the Celery transport and the Django backend
 #   package       installs the package into empty environments, from its file and from git, and runs the README's example
 #
 # TESTS=tests/test_jobs.py runs only that file.
-# tier: quick
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP/clients/python"
 export RUFF_NO_CACHE=true
+basic=(tests/test_{faults,jobs,logs,producing,worker}.py)
+all=(tests/test_*.py tests/current tests/flows tests/speed)
 
 # use_conda TITLE [NAME]: sets "bin", or skips
 use_conda() {
@@ -39,15 +40,18 @@ run_pytest() {
 		timeout --foreground --signal ABRT 1200 "$1" -X faulthandler -m pytest -p no:terminal -p no:cacheprovider -p ok_lines "${@:3}" || failed=1
 }
 
-# run_tests PYTHON LABEL [MORE_TESTS]: the manual's examples drop all roles, so they run beside the tests on a server of their own
+# run_tests PYTHON LABEL "SUITE…" TEST…: those suites of the manual drop all roles, so they run beside the tests on other servers
 run_tests() {
-	local manual examples
+	local manual examples suite
 	# shellcheck disable=SC2086 # a list
 	[ -z "${TESTS:-}" ] || { run_pytest "$1" "$2" $TESTS && return; }
 	manual=$(mktemp)
-	DOCS_PYTHON=$1 "$TOP/tools/with_server.sh" "$TOP/test/docs/examples.py" --suite python >"$manual" 2>&1 &
+	(
+		for suite in $3; do DOCS_PYTHON=$1 "$TOP/tools/with_server.sh" "$TOP/test/docs/examples.py" --suite "$suite" || failed=1; done
+		exit "$failed"
+	) >"$manual" 2>&1 &
 	examples=$!
-	run_pytest "$1" "$2" tests/test_*.py "${@:3}"
+	run_pytest "$1" "$2" "${@:4}"
 	wait "$examples" || failed=1
 	cat "$manual"
 	rm "$manual"
@@ -75,12 +79,16 @@ commit_copy() {
 case ${1:-test} in
 	test)
 		has_modules psycopg psycopg2 asyncpg django greenlet pytest sqlalchemy || "$TOP/tools/need.sh" python >&2
-		run_tests /usr/bin/python3 python
+		run_tests /usr/bin/python3 python python "${basic[@]}"
 		;;
 	test-current)
 		use_conda "python, current"
-		run_tests "$bin/python" "python, current" tests/current tests/speed tests/flows
-		[ -n "${TESTS:-}" ] || DOCS_PYTHON=$bin/python "$TOP/tools/with_server.sh" "$TOP/test/docs/examples.py" --suite python_current || failed=1
+		mapfile -t others < <(printf '%s\n' "${all[@]}" | grep -vxFf <(printf '%s\n' "${basic[@]}"))
+		run_tests "$bin/python" "python, current" python_current "${others[@]}"
+		;;
+	test-newest)
+		use_conda "python, newest"
+		run_tests "$bin/python" "python, newest" "python python_current" "${all[@]}"
 		;;
 	test-oldest)
 		use_conda "python, oldest" python-oldest
@@ -109,6 +117,6 @@ case ${1:-test} in
 		check "python: installed from a git URL, the package runs the README's example" \
 			try_package git "git+file://$scratch/queen#subdirectory=clients/python"
 		;;
-	*) die "usage: test/clients/python.sh [test|test-current|test-oldest|cluster|lint|package]" ;;
+	*) die "usage: test/clients/python.sh [test|test-current|test-newest|test-oldest|cluster|lint|package]" ;;
 esac
 exit "$failed"

@@ -1,21 +1,20 @@
 #!/usr/bin/env bash
-# ruby.sh [test|lint|package]: the gem activejob-queen. All but lint run inside tools/with_server.sh.
+# ruby.sh [test|test-oldest|lint|package]: the gem activejob-queen. All but lint run inside tools/with_server.sh.
 #
-#   test      clients/ruby/test with the machine's Ruby and Rails, on Debian 12 also with Debian 13's; and docs/*/rails.md.
-#             The first run checks each call against the signatures in clients/ruby/sig
-#   lint      RuboCop, and rbs validate
-#   package   the gem from its file and from a git URL, in a new application outside the checkout
+#   test         clients/ruby/test with the Ruby and Rails of Debian 13 or later, and the examples of docs/*/rails.md
+#   test-oldest  the tests with the machine's own, checking each call against the signatures in clients/ruby/sig
+#   lint         RuboCop, and rbs validate
+#   package      the gem from its file and from a git URL, in a new application outside the checkout
 #
 # TESTS="flow lease" runs only these files.
-# tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
 action=${1:-test}
 case $action in
-	test | package) [ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh" ;;
+	test | test-oldest | package) [ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh" ;;
 	lint) ;;
-	*) die "usage: test/clients/ruby.sh [test|lint|package]" ;;
+	*) die "usage: test/clients/ruby.sh [test|test-oldest|lint|package]" ;;
 esac
 tools/need.sh gem >&2
 unset RUBYLIB RUBYOPT GEM_HOME GEM_PATH DATABASE_URL RAILS_ENV "${!BUNDLE_@}"
@@ -34,31 +33,21 @@ check() {
 	verdict "ruby: $1" "$findings"
 }
 
-# minitest RUBY "NAME…" OPTION…: runs test/NAME_test.rb
+# minitest RUBY OPTION…
 minitest() {
+	local all
+	all=$(names "$gem"/test/*_test.rb | sed 's/_test$//')
 	# shellcheck disable=SC2086 # a list
-	(cd "$gem" && TAP=1 "$1" -Ilib -Itest "${@:3}" -e 'ARGV.shift(ARGV.size).each { require "#{_1}_test" }' $2)
+	(cd "$gem" && TAP=1 "$1" -Ilib -Itest "${@:2}" -e 'ARGV.shift(ARGV.size).each { require "#{_1}_test" }' ${TESTS:-$all}) || failed=1
 }
 
-# Where there are two versions of Rails, both run most tests. Those that start applications need only the newer one, since
-# the examples of the manual do that with the other.
 run_tests() {
-	local newer='' own
-	own=$(names "$gem"/test/*_test.rb | sed 's/_test$//')
-	[ -z "${TESTS:-}" ] || own=$(xargs -n 1 <<<"$TESTS")
-	if /usr/bin/ruby -e 'exit Gem::Specification.find_by_name("railties").version < Gem::Version.new("7")'; then
-		if newer=$(tools/need_ruby.sh); then
-			minitest "$newer" "$(grep -vx -e consumer -e structure <<<"$own")" >"$scratch/newer" 2>&1 &
-			own=$(sed /^command$/d <<<"$own")
-		else
-			say "ok ruby: the tests with a newer Ruby and Rails # SKIP not available: the packages of Debian 13"
-		fi
+	local ruby
+	if ! ruby=$(tools/need_ruby.sh); then
+		say "ok ruby: the tests with a newer Ruby and Rails # SKIP not available: the packages of Debian 13"
+		ruby=/usr/bin/ruby
 	fi
-	RBS_TEST_TARGET='Queen,Queen::*' RBS_TEST_OPT=-Isig RBS_TEST_LOGLEVEL=error minitest /usr/bin/ruby "$own" -rrbs/test/setup || failed=1
-	if [ -n "$newer" ]; then
-		wait $! || failed=1
-		cat "$scratch/newer"
-	fi
+	minitest "$ruby"
 	[ -n "${TESTS:-}" ] || test/docs/examples.py --suite ruby || failed=1
 }
 
@@ -103,6 +92,7 @@ from_git() {
 
 case $action in
 	test) run_tests ;;
+	test-oldest) RBS_TEST_TARGET='Queen,Queen::*' RBS_TEST_OPT=-Isig RBS_TEST_LOGLEVEL=error minitest /usr/bin/ruby -rrbs/test/setup ;;
 	lint)
 		check RuboCop rubocop --cache false --format emacs "$gem"
 		check "RuboCop on test/" rubocop --cache false --format emacs --config "$gem/.rubocop.yml" test/compatibility test/failover test/orders test/steps

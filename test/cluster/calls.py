@@ -6,7 +6,7 @@ import subprocess
 from jobs import jobs
 from servers import Background, Server, Session, Site, check, run_test, until
 from slips import slips
-from steering import steering, updated_cluster
+from steering import steering
 from workers import workers
 
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/reference/clusters.md")
@@ -30,7 +30,7 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
            "wait_results", "write_results"])
     for call in ("push('q', '1',", "push_batch('q', '[1]',", "push_many('q', '{1}',",
                  "push('q', '1', delay => '1h',",
-                 "schedule('q', 'k', '1', delay => '1h',", "schedule_cron('q', 'k', '@daily', '1',"):
+                 "schedule('q', 'k', '1', delay => '1h',", "declare_cron('q', 'k', '@daily', '1',"):
         check(f"a node refuses {call} ...) for another's key",
               nodes[1].sqlstate(f"SELECT queen.{call} partition => %s)", keys[2]), "QN005")
     p.rows("BEGIN; SELECT push('q', '1', %s); ROLLBACK", keys[1])
@@ -46,11 +46,11 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("the lost lease has not cost the connection", nodes[1].value(backend), before)
 
     p.rows("SELECT push_bytes('q', 'x', %s); SELECT nack(lease, dead => true) FROM pop('q', 'g')", keys[2])
-    dead = p.column("SELECT dead_id FROM list_dead('q')")
+    dead = p.column("SELECT dead_id FROM search_dead('q')")
     check("dead letters have distinct ids", dead, [257, 258])
-    check("and are paged", [p.column("SELECT dead_id FROM list_dead('q', NULL, %s, 1)", n) for n in (0, 257, 258)],
-          [[257], [258], []])
-    check("and chosen by id", p.rows("SELECT purge_dead('q', NULL, '{258}'), redrive('q', NULL, '{257}')"), [(1, 1)])
+    check("which select them", p.column("SELECT dead_id FROM search_dead('q', dead_ids => '{258, 1}')"), [258])
+    check("also for a change, with and without a limit", p.rows("""
+        SELECT delete_dead('q', dead_ids => '{258}'), retry_dead('q', dead_ids => '{257}', max_rows => 5)"""), [(1, 1)])
     p.rows("SELECT push_batch('q', '[2, 3]', k) FROM unnest(%s) k", keys)
     check("lag", p.rows("SELECT lag, (SELECT sum(lag) FROM lag('q', 'g')) FROM list_groups('q')"), [(7, 7)])
     leases = [p.value("SELECT lease FROM pop('q', 'g', 10, lease_time => '1h')") for _ in keys][::-1]
@@ -69,9 +69,9 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
           [n.value("SELECT queen.configure('one', '{}')")["max_deliveries"] for n in nodes], [9] * 3)
     check("administration", p.rows("""SELECT pause('one'), resume('one'), purge_queue('one'), drop_queue('one'),
         drop_queue('one'), hotlist_reseed('q', 'g') IS NULL, (SELECT count(*) FROM hotlist_candidates('q', 'g')) > 3,
-        unsubscribe('q', 'nobody'), (SELECT partitions FROM list_queues() WHERE queue = 'q'),
+        unsubscribe('q', 'nobody'), (SELECT count(*) FROM describe_queues() WHERE queue = 'q'),
         (SELECT count(DISTINCT left(item, 6)) FROM status() WHERE item ~ '^node')"""),
-          [(True,) * 4 + (False,) * 4 + (3, 3)])
+          [(True,) * 4 + (False,) * 4 + (1, 3)])
 
 
 def split_batches(p: Session, nodes: list[Session], keys: list[str]) -> None:
@@ -107,20 +107,20 @@ def partial_groups(p: Session, nodes: list[Session], keys: list[str]) -> None:
 
 def timers_and_work(p: Session, keys: list[str]) -> None:
     p.rows("""BEGIN; SET LOCAL DateStyle = 'SQL, DMY'; SELECT schedule('t', k, '1', '2099-02-03 00:00Z', NULL, k),
-        schedule_cron('c', k, '@yearly', '1', partition => k) FROM unnest(%s) k; COMMIT""", keys)
+        declare_cron('c', k, '@yearly', '1', partition => k) FROM unnest(%s) k; COMMIT""", keys)
     check("times do not depend on DateStyle", p.value("SELECT next_timer('t') = '2099-02-03 00:00Z'"))
     check("timers are merged", p.column("SELECT timer_key FROM list_timers('t', NULL, 2)"), sorted(keys)[:2])
     check("timers are found by key", p.rows("""SELECT (SELECT message FROM peek_timer('t', k)), cancel('t', k),
         cancel('t', k), count_timers('t'), cancel_prefix('t', 'key'), unschedule_cron('c', k),
-        (SELECT count(*) FROM list_crons('c')) FROM lower(%s) k""", keys[2]),
+        (SELECT count(*) FROM list_cron_rules('c')) FROM lower(%s) k""", keys[2]),
           [(1, "cancelled", "absent", 2, 2, "cancelled", 2)])
     p.rows("SELECT enqueue('w', '1') FROM generate_series(1, 58); SELECT enqueue_batch('w', '[1, 2]')")
-    check("count_messages", p.column("SELECT ready FROM count_messages('w')"), [0, 60, 0])
+    check("count_jobs", p.column("SELECT count FROM count_jobs('w', 'ready')"), [60])
     jobs = [p.rows("SELECT message_id, receipt FROM dequeue('w', 1, '1h')")[0] for _ in keys]
     check("dequeues take turns", sorted(job[1][-2:] for job in jobs), ["00", "01", "02"])
     check("receipts find their node",
-          p.value("SELECT change_visibility(%s, %s, '1h') > now() AND acknowledge(%s, %s)", *jobs[0] * 2))
-    check("acknowledge_batch", p.column("SELECT acknowledge_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs))),
+          p.value("SELECT change_visibility(%s, %s, '1h') > now() AND complete(%s, %s)", *jobs[0] * 2))
+    check("complete_batch", p.column("SELECT complete_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs))),
           [False, True, True])
     check("duplicate jobs meet on one node",
           p.value("SELECT count(DISTINCT enqueue('once', '1', dedup_key => 'x')) FROM generate_series(1, 20)"), 1)
@@ -128,7 +128,7 @@ def timers_and_work(p: Session, keys: list[str]) -> None:
     p.rows("SELECT enqueue('w' || n, '1') FROM generate_series(1, 10) n")
     check("a work queue is known on the node of its timers",
           {p.sqlstate("SELECT push(%s, '1')", f"w{n}") for n in range(1, 11)}, {"42809"})
-    check("reject", p.value("SELECT reject(message_id, receipt) FROM dequeue('w', 1, '1h')"))
+    check("retry", p.value("SELECT retry(message_id, receipt) FROM dequeue('w', 1, '1h')"))
 
 
 def tracing(p: Session, keys: list[str]) -> None:
@@ -146,12 +146,12 @@ def bad_input(p: Session) -> None:
             "SELECT pop('q', auto_ack => true)": "0A000", "SELECT push(NULL, '1')": "22004",
             "SELECT pop('q', wait => '-1s')": "22023", "SELECT pop('w')": "42809", "SELECT pop('q', NULL)": "22004",
             "SELECT pop('none')": "00000", "SELECT ack(gen_random_uuid())": "22023", "SELECT ack_all(NULL)": "22004",
-            "SELECT acknowledge_batch(ARRAY[gen_random_uuid()], '{}')": "22023", "SELECT pause('none')": "42704",
+            "SELECT complete_batch(ARRAY[gen_random_uuid()], '{}')": "22023", "SELECT pause('none')": "42704",
             "SELECT add_node(256, 'dbname=app')": "22023", "SELECT add_node(3, 'dbname=app password=x')": "22023",
             "SELECT add_node(3, 'port=5433 dbname=app')": "55000", "SELECT add_node(3, 'port=9 dbname=app')": "08001",
             "SELECT add_node(3, 'port=5433 dbname=postgres')": "55000", "CALL remove_node(9)": "42704",
             "CALL rebalance(0)": "22023", "SELECT 1; CALL wait('q')": "2D000",
-            "SELECT list_timers('t', NULL, 0)": "22023", "SELECT list_dead('q', max_rows => -1)": "22023",
+            "SELECT list_timers('t', NULL, 0)": "22023", "SELECT search_dead('q', max_rows => -1)": "22023",
             "SELECT push_outbox('', '1')": "22023"}.items():
         check(statement, p.sqlstate(statement), state)
 
@@ -315,9 +315,9 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     check("ack_all goes on to the other nodes, and then fails",
           (p.sqlstate("SELECT ack_all(%s::uuid[])", leases)[:2],
            servers[2].session().value("SELECT lag FROM queen.list_groups('held')")), ("08", 0))
-    check("so does acknowledge_batch",
-          (p.sqlstate("SELECT acknowledge_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs)))[:2],
-           [p.value("SELECT acknowledge(%s, %s)", *job) for job in jobs if job[1][-2:] != "01"]), ("08", [False] * 2))
+    check("so does complete_batch",
+          (p.sqlstate("SELECT complete_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs)))[:2],
+           [p.value("SELECT complete(%s, %s)", *job) for job in jobs if job[1][-2:] != "01"]), ("08", [False] * 2))
     for function in ("get_job", "run_job", "cancel_job"):
         check(f"{function} finds jobs on the other nodes, and does not call a job of this one absent",
               [p.sqlstate(f"SELECT {function}('found', %s)", job)[:2] for job in ids], ["00", "08", "00"])
@@ -378,7 +378,6 @@ def test(site: Site) -> None:
     steering(servers[0], p, servers[0].proxy("own"), servers[0].proxy("watcher"), nodes, keys)
     workers(p, servers[0].proxy("own"), nodes, keys)
     handlers(p, nodes)
-    updated_cluster(servers)
     node_away(servers, p, keys)
 
 

@@ -34,7 +34,7 @@ def declarations(p: Session, ann: Session, nodes: list[Session]) -> None:
     p.rows("SELECT grant_handlers('ann')")
     check("a node without the function is named", "does not exist (node 1)" in ann.error(DECLARE, "jobs"))
     check("and nothing has changed",
-          p.rows("SELECT FROM pg_stat_queen_handlers UNION ALL SELECT FROM list_queues()"), [])
+          p.rows("SELECT FROM pg_stat_queen_handlers UNION ALL SELECT FROM describe_queues()"), [])
     nodes[1].rows("CREATE TABLE shifts_the_oids ();" + SCHEMA)
     check("a declaration, and the same again", [ann.value(DECLARE, "jobs") for _ in "12"], [True, False])
     p.rows("SELECT push('log', '0', k) FROM unnest(%s) k", p.keys())
@@ -114,11 +114,11 @@ def test(site: Site) -> None:
 
     nodes[2].rows("SELECT queen.pause('jobs')")
     # a process that has seen the queue before the pause could still take the job
-    until("the pause", lambda: not nodes[2].rows("SELECT FROM queen.stat_handlers() WHERE pids <> '{}'"))
+    until("the pause", lambda: not nodes[2].rows("SELECT FROM queen.pg_stat_queen_handlers WHERE pids <> '{}'"))
     for step in ("SELECT queen.enqueue('jobs', '1')", "UPDATE queen_node.membership SET least_epoch = epoch + 1",
                  "SELECT queen.resume('jobs')"):
         nodes[2].rows(step)
-    until("the refusal", lambda: nodes[2].rows("SELECT FROM queen.stat_handlers() WHERE state = 'blocked'"))
+    until("the refusal", lambda: nodes[2].rows("SELECT FROM queen.pg_stat_queen_handlers WHERE state = 'blocked'"))
     check("a node that is out of date handles nothing", nodes[2].rows("TABLE shop.effects"), [])
     servers[2].stop()
     check("while a node is away, calls fail",

@@ -85,7 +85,7 @@ def outbox(c: Cluster) -> None:
     check("an old snapshot repeats nothing", (old.sqlstate("SELECT forward_outbox()"), c.drain("o")), ("40001", [6]))
     old.rows("ROLLBACK")
     check("a forwarded message is committed durably", old.value("""SET LOCAL synchronous_commit = off;
-        SELECT queen_node.push_once('o', %s, ARRAY[gen_random_uuid()], '{1}', '{NULL}');
+        SELECT queen_node.accept_outbox('o', ARRAY[%s], ARRAY[gen_random_uuid()], '{1}', '{NULL}', '{NULL}', true, '0');
         SHOW synchronous_commit""", c.keys(0)[0]), "on")
 
 
@@ -110,10 +110,10 @@ def timers(c: Cluster) -> None:
     def schedule(name: str, *partitions: str) -> None:
         for partition in partitions:
             c.p.rows("""SELECT schedule('t', n, '1', delay => '1 day', partition => k),
-                schedule_cron('t', n, '@every 100h', '1', partition => k) FROM concat(%s) n, concat(%s) k""",
+                declare_cron('t', n, '@every 100h', '1', partition => k) FROM concat(%s) n, concat(%s) k""",
                      name, partition)
 
-    places = "SELECT partition FROM list_timers('t') UNION ALL SELECT partition FROM list_crons('t')"
+    places = "SELECT partition FROM list_timers('t') UNION ALL SELECT partition FROM list_cron_rules('t')"
     a, b = c.keys(0)[0], c.keys(1)[0]
     schedule("1", a, b)
     schedule("2", b, a)
@@ -125,12 +125,12 @@ def timers(c: Cluster) -> None:
     check("also when a move is undone", c.p.column(places), [b] * 4)
 
     node = c.session(1)
-    c.p.rows("SELECT schedule_cron('tick', 'k', '@every 1s', '1', partition => %s)", a)
+    c.p.rows("SELECT declare_cron('tick', 'k', '@every 1s', '1', partition => %s)", a)
     move = c.freeze(a, 1, 0)
     c.p.rows("SELECT push('tock', '1', %s, delay => '1s')", b)
     until("the timers are due", lambda: node.value("SELECT next_timer < now() FROM queen.next_timer('tock')"))
     check("a rule in a frozen bucket does not stop timers", node.sqlstate("SELECT queen.fire_timers()"), "00000")
-    check("nor use up an attempt", node.value("SELECT attempts FROM queen.list_crons('tick')"), 0)
+    check("nor use up an attempt", node.value("SELECT attempts FROM queen.list_cron_rules('tick')"), 0)
     c.p.rows("SELECT queen_proxy.settle_move(%s, 1, 0)", move)
     check("verify", [c.session(n).rows("SELECT * FROM queen.verify()") for n in range(3)], [[]] * 3)
 

@@ -9,9 +9,9 @@ STATE = """
     UNION ALL SELECT l::text FROM queen_cluster.lag('q', 'late') l
     UNION ALL SELECT md5(m::text) FROM generate_series(1, 20) n, queen_cluster.peek('q', n::text) m
     UNION ALL SELECT t::text FROM generate_series(1, 20) n, queen_cluster.peek_timer('q', n::text) t
-    UNION ALL SELECT c::text FROM queen_cluster.list_crons('q') c
+    UNION ALL SELECT c::text FROM queen_cluster.list_cron_rules('q') c
     UNION ALL SELECT r::text FROM generate_series(1, 20) n, queen_cluster.list_cron_runs('q', n::text) r
-    UNION ALL SELECT (to_jsonb(d) - 'dead_id')::text FROM queen_cluster.list_dead('q') d
+    UNION ALL SELECT (to_jsonb(d) - 'dead_id' - 'resume_after')::text FROM queen_cluster.search_dead('q') d
     UNION ALL SELECT queen_cluster.push('q', 'null', n::text, dedup_key => 'd')::text FROM generate_series(1, 20) n
     UNION ALL SELECT queen_cluster.push_many('q', '{1, 2, 3, 4}', dedup_keys => '{w, x, y, z}',
         partition => n::text)::text FROM generate_series(1, 20) n
@@ -26,7 +26,7 @@ def fill(p: Session) -> None:
         SELECT queen_cluster.push('q', 'null', k), queen_cluster.push_bytes('q', '\\x00ff', k, dedup_key => 'd'),
             queen_cluster.push_many('q', '{1, 2, 3, 4}', dedup_keys => '{w, x, y, z}', partition => k),
             queen_cluster.schedule('q', k, 'null', delay => '1 day', partition => k),
-            queen_cluster.schedule_cron('q', k, '@every 100h', '{}', partition => k)
+            queen_cluster.declare_cron('q', k, '@every 100h', '{}', partition => k)
         FROM generate_series(1, 20) n, concat(n) k;
         SELECT queen_cluster.pause_cron('q', n::text) FROM generate_series(1, 20, 2) n;
         SELECT queen_cluster.create_queue('slow', 'work', '{"max_in_flight": 1}');
@@ -191,7 +191,7 @@ def test(site: Site) -> None:
 
     stale.rows("SELECT queen.enqueue('w', '1')")
     check("a node with jobs is not removed", p.move("CALL queen_cluster.remove_node(0, 1024, '0')"), "55006")
-    p.rows("SELECT queen_cluster.acknowledge(message_id, receipt) FROM queen_cluster.dequeue('w', 1, '1h')")
+    p.rows("SELECT queen_cluster.complete(message_id, receipt) FROM queen_cluster.dequeue('w', 1, '1h')")
     p.rows("CALL queen_cluster.remove_node(0)")
     check("remove_node", p.rows("SELECT node, buckets FROM queen_cluster.list_nodes()"), [(1, 1024)])
     check("has lost nothing", p.column(STATE), state)

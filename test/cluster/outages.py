@@ -158,7 +158,7 @@ def down(c: Cluster) -> None:
     check("one of this node is not called absent",
           [p.sqlstate(f"SELECT {f}('q', %s)", c.bad) for f in ("cancel", "peek_timer")], ["08001"] * 2)
     check("lag", p.column("SELECT partition FROM lag('q', 'g')"), [c.good])
-    check("list_queues", p.column("SELECT queue FROM list_queues()"), ["jobs", "q", "warm"])
+    check("describe_queues", p.column("SELECT queue FROM describe_queues()"), ["jobs", "q", "warm"])
     check("status", p.column("SELECT detail ~ 'node 1' FROM status() WHERE item = 'cluster: node_away'"), [True])
     check("a new queue", p.sqlstate("SELECT push('new', '1', %s), declare_queue('work', 'work')", c.good), "00000")
     del p.connection.notices[:]

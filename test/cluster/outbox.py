@@ -39,7 +39,7 @@ def jobs(proxy: Server, p: Session, nodes: list[Server]) -> None:
     check("a delay counts from the call", p.value("SELECT run_at FROM list_jobs('jobs', 'scheduled')"), due)
     check("headers and ttl", p.rows("SELECT headers -> 'a', (expires_at - enqueued_at)::text FROM dequeue('jobs')"),
           [(1, "1 day")])
-    counts = [node.session().value("SELECT sum(ready) FROM queen.count_messages('plain')") for node in nodes]
+    counts = [node.session().value("SELECT count FROM queen.count_jobs('plain', 'ready')") for node in nodes]
     check("plain jobs are spread", (sum(counts), min(counts) > 0), (100, True))
     check("a message that no node would take is refused at the call",
           p.sqlstate("SELECT push_outbox('q', jsonb_agg(1e131071)) FROM generate_series(1, 9000)"), "54000")

@@ -77,7 +77,7 @@ def empty_pops(proxy: Server, nodes: list[Session], keys: list[str]) -> None:
 
 def kinds(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:
     def kinds_of(queue: str) -> list[str]:
-        return [k for n in nodes for k in n.column("SELECT kind FROM queen.list_queues() WHERE queue = %s", queue)]
+        return [k for n in nodes for k in n.column("SELECT kind FROM queen.describe_queues(%s)", queue)]
 
     for n, call in enumerate(("push(%s, '1', %s)", "push(%s, '1', %s, delay => '1h')", "subscribe(%s, %s)",
                               "push_many(%s, '{1}', ARRAY[%s])", "create_queue(%s), %s",

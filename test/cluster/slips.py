@@ -16,9 +16,9 @@ def slips(p: Session, keys: list[str]) -> None:
     check("skip", p.column("SELECT skip('slips', 'g', k) FROM unnest(%s) k", keys), [0, 0, 0])
     check("skip with an offset that has passed", p.column("SELECT skip('slips', 'g', %s, 0)", keys[0]), [None])
     lease = p.value("SELECT lease FROM pop('slips', 'g', 2, lease_time => '1h')")
-    for call, null in (("purge_dead('slips', dead_ids => {})", "bigint[]"), ("purge_dead('slips', {})", "text"),
-                       ("purge_dead('slips', before => {})", "timestamptz"), ("redrive('slips', {})", "text"),
-                       ("redrive('slips', dead_ids => {})", "bigint[]"), ("seek('slips', 'g', 3, {})", "text"),
+    for call, null in (("delete_dead('slips', consumer_group => {})", "text"),
+                       ("delete_dead('slips', before => {})", "timestamptz"),
+                       ("retry_dead('slips', consumer_group => {})", "text"), ("seek('slips', 'g', 3, {})", "text"),
                        ("seek_to_end('slips', 'g', {})", "text"), ("seek_to_time('slips', 'g', now(), {})", "text"),
                        ("skip('slips', 'g', 'p', {})", "bigint"), ("unsubscribe({}, 'g')", "text"),
                        ("run_job('slips', %(lease)s, {})", "interval"),
@@ -26,10 +26,10 @@ def slips(p: Session, keys: list[str]) -> None:
         query = "SELECT " + call.format(NOTHING.format(null)) % {"lease": f"'{lease}'"}
         check(f"a null from a query is refused in {call.format('...')}", p.sqlstate(query), "22004")
     check("a null that is written keeps its meaning", p.value("SELECT ack(%s, NULL)", lease), 2)
-    first = p.column("SELECT message_id::text FROM list_dead('slips') ORDER BY 1")
+    first = p.column("SELECT message_id::text FROM search_dead('slips') ORDER BY 1")
     check("also on the nodes, which then use generic plans",
-          p.column("SELECT purge_dead('slips', NULL, NULL, '-infinity') FROM generate_series(1, 8)"), [0] * 8)
-    p.rows("SELECT redrive('slips')")
+          p.column("SELECT delete_dead('slips', NULL, before => '-infinity') FROM generate_series(1, 8)"), [0] * 8)
+    p.rows("SELECT retry_dead('slips', consumer_group => 'g')")
     check("the idempotency key", p.column("""SELECT idempotency_key(message_id, headers)::text
         FROM unnest(%s) k, peek('slips', k, 4) ORDER BY 1""", keys), first)
     check("a seek without a partition warns",

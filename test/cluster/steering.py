@@ -126,7 +126,7 @@ def lists(p: Session, nodes: list[Session]) -> None:
     check("causes are added up", [p.rows(causes, n) for n in (9, 1)],
           [[("timeout after ? ms", 7), ("b", 3), ("a", 2)], [("timeout after ? ms", 7), (None, 5)]])
     check("their examples are the latest, with the ids of the cluster", p.column("""SELECT message
-        FROM list_dead_causes('listed') WITH ORDINALITY JOIN list_dead('listed') ON dead_id = example_dead_id
+        FROM list_dead_causes('listed') WITH ORDINALITY JOIN search_dead('listed') ON dead_id = example_dead_id
         ORDER BY ordinality"""), [11, 13, 4])
     counts: list[int] = []
     after = None
@@ -297,33 +297,3 @@ def steering(proxy: Server, p: Session, own: Session, watcher: Session, nodes: l
     producers(p, own, keys)
     bad_input(p)
     check("verify", [node.rows("SELECT * FROM queen.verify()") for node in nodes], [[]] * 3)
-
-
-def updated_cluster(servers: list[Server]) -> None:
-    """A cluster of 1.1 in other databases of the same servers. Its first node is the proxy, and is updated last."""
-    def connect(server: Server, user: str = "postgres") -> Session:
-        session = server.session(user, "old")
-        session.rows("SET search_path = public, queen_cluster")
-        return session
-
-    for server in servers:
-        server.session().rows("CREATE DATABASE old")
-    p, *_ = nodes = [connect(server) for server in servers]
-    for number, node in enumerate(nodes):
-        node.rows("CREATE EXTENSION queen VERSION '1.1'; CREATE EXTENSION queen_cluster VERSION '1.1' CASCADE")
-        p.rows("SELECT add_node(%s, %s)", number, servers[number].dsn + " dbname=old")
-    p.rows("CALL rebalance(1024)")
-    p.rows("SELECT grant_producer('own', queue_prefix => 'own'), grant_consumer('own', queue_prefix => 'own')")
-    keys = p.column("SELECT min(n::text) FROM generate_series(1, 50) n GROUP BY node_of('q', n::text)"
-                    " ORDER BY node_of('q', min(n::text))")
-    ids = spread(nodes, "own old", range(3))
-    own, watcher = connect(servers[0], "own"), connect(servers[0], "watcher")
-    for node in reversed(nodes):
-        check("a proxy of 1.1 works while the nodes are updated", watcher.sqlstate(
-            "SELECT FROM pg_stat_queen_queues, pg_stat_queen_groups, pg_stat_queen_limits"), "00000")
-        node.rows("ALTER EXTENSION queen UPDATE; ALTER EXTENSION queen_cluster UPDATE")
-    check("after the update, a role has the new functions of its rights",
-          [own.value("SELECT cancel_job('own old', %s)", job) for job in ids], ["cancelled"] * 3)
-    many_queues(own, nodes, keys)
-    check("and the views have their new columns",
-          watcher.rows("SELECT DISTINCT running FROM pg_stat_queen_queues WHERE queue = 'own a'"), [(0,)])

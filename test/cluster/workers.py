@@ -16,7 +16,7 @@ def workers(p: Session, own: Session, nodes: list[Session], keys: list[str]) -> 
           [(result["done"], result["problems"]) for result in results], [(True, [])] * 4)
     check("the proxy shows it on each", p.column("SELECT node FROM pg_stat_queen_app_workers"), [0, 1, 2])
     check("one node has its cron rule",
-          sum(node.value("SELECT count(*) FROM queen.list_crons('own.tasks')") for node in nodes), 1)
+          sum(node.value("SELECT count(*) FROM queen.list_cron_rules('own.tasks')") for node in nodes), 1)
     check("the proxy says who has chosen an option",
           own.value("SELECT source FROM list_options('own.events', 'g') WHERE name = 'max_deliveries'"), "library")
     p.rows("SELECT push('own.events', '1', k) FROM unnest(%s) k", keys)

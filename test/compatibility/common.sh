@@ -1,11 +1,11 @@
-# common.sh: how facts are gathered, in the same way for a record and for a test; to be sourced.
+# common.sh: what run.sh and record.sh share; to be sourced.
 #
-# The caller sets "tree", the checkout whose libraries are described, and "node_package", its compiled package for Node.
+# The caller sets "tree", the checkout whose libraries run.
 # shellcheck shell=bash disable=SC2154
 here=$TOP/test/compatibility
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-unset RUBYLIB RUBYOPT GEM_HOME GEM_PATH DATABASE_URL RAILS_ENV "${!BUNDLE_@}"
+unset RUBYLIB RUBYOPT GEM_HOME GEM_PATH DATABASE_URL RAILS_ENV QUEEN_DEFAULTS "${!BUNDLE_@}"
 export PYTHONDONTWRITEBYTECODE=1 PGTZ=UTC LC_ALL=C.UTF-8
 
 sql() { psql -Xq -v ON_ERROR_STOP=1 -o /dev/null "$@"; }
@@ -20,51 +20,15 @@ unpack_release() {
 }
 commit_of() { awk -v version="$1" '$1 "" == version { print $2 }' "$TOP/sql/released/COMMITS"; }
 
-# compile_node DIR: a release's package, with the dependencies of today's
-compile_node() { ln -sfn "$TOP/build/npm/node_modules" "$1/node_modules" && "$1/node_modules/.bin/tsc" --noCheck -p "$1"; }
-
 # new_database [VERSION]: replaces the previous one, which frees its background workers
+# shellcheck disable=SC2120 # waiting.sh passes it
 new_database() {
 	export PGDATABASE=compatibility
 	sql -d postgres -c 'SET client_min_messages = warning' -c "DROP DATABASE IF EXISTS $PGDATABASE (FORCE)" -c "CREATE DATABASE $PGDATABASE"
 	sql -c "CREATE EXTENSION queen ${1:+VERSION \"$1\"}"
 }
 
-# program_facts [VERSION of the extension]
-program_facts() {
-	new_database "$@"
-	sql -f "$here/program/queues.sql"
-	python "$here/program/describe.py" "$tree"
-}
-proxy_facts() { python "$here/program/describe_proxy.py"; }
-
-# options_of NAME: of a library's command, from its help
-options_of() { grep -oE -- '(^| )--?[a-z][a-z-]*' | sed "s/^ */$1 takes /"; }
-
-# name_facts LIBRARY
-name_facts() {
-	case $1 in
-		python)
-			python "$here/names/python.py" pg_queen{,.aio,.testing,.celery,.celery.testing}
-			python -m pg_queen work --help | options_of "pg-queen work"
-			;;
-		django)
-			django_python "$here/names/python.py" pg_queen.django{,.testing}
-			django_python -c 'import argparse, pg_queen.django.management.commands.queen_worker as worker
-parser = argparse.ArgumentParser("queen_worker"); worker.Command().add_arguments(parser); parser.print_help()' | options_of queen_worker
-			;;
-		node)
-			NODE_PATH=$TOP/build/npm/node_modules node "$here/names/node.js" "$node_package"
-			node "$node_package/dist/cli.js" --help | options_of "pg-queen work"
-			;;
-		ruby)
-			ruby "$here/names/ruby.rb" "$tree/clients/ruby"
-			ruby "$tree/clients/ruby/exe/queen-jobs" --help | options_of queen-jobs
-			;;
-	esac
-}
-
-# application FRAMEWORK store|work
+# application FRAMEWORK store|resend|work
 application() {
 	case $1 in
 		celery) C_FORCE_ROOT=1 python "$here/jobs/celery_app.py" "$2" ;;
@@ -73,11 +37,12 @@ application() {
 	esac
 }
 
-# job_facts FRAMEWORK VERSION [STATEMENT]: loads that version's jobs into its tables, runs the statement, and then all the jobs
+# job_facts FRAMEWORK VERSION: imports that version's jobs, sends a duplicate of one, and runs them all
 job_facts() {
-	new_database "$2"
+	new_database
 	queen import "$here/released/$2/$1.ndjson" >&2
-	sql -c "${3:-}" -c "SELECT queen.run_job('stored', message_id) FROM queen.list_jobs('stored') WHERE state IN ('scheduled', 'retrying', 'dead')"
+	[ "$1" = celery ] || application "$1" resend
+	sql -c "SELECT queen.run_job('stored', message_id) FROM queen.list_jobs('stored') WHERE state IN ('scheduled', 'retrying', 'dead')"
 	application "$1" work
 	psql -XAt -c "SELECT count(*) || ' jobs are ' || state FROM queen.list_jobs('stored') GROUP BY state"
 }

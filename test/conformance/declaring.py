@@ -7,13 +7,13 @@ import socket
 from handling import LIMITED, options
 from processes import Process
 from servers import PATIENCE, free_port
-from service import RAISE, RETRY
+from service import RAISE
 from subjects import Settings
 from surviving import DEADLINE
 from trial import JOBS, Trial, needs
-from versions import BEFORE_PROTOCOL, CURRENT, RELEASED, Release
 
 UPDATE = "ALTER EXTENSION queen UPDATE"
+SET_VERSION = "UPDATE pg_extension SET extversion = %s WHERE extname = 'queen'"
 
 
 @needs("the queue's retries")
@@ -46,7 +46,7 @@ def saved_options(t: Trial) -> None:
     if not t.lacks("retry defaults"):
         t.wait_for("it has declared them", lambda: options(t, "idle5")["max_delivery_attempts"][1] == "library")
     before = options(t, "idle5")
-    t.sql("SELECT queen.configure(queue, options) FROM queen.list_queues() WHERE queue = 'idle5'")
+    t.sql("SELECT queen.configure(queue, options) FROM queen.describe_queues() WHERE queue = 'idle5'")
     changed = {name: now for name, now in options(t, "idle5").items() if now[0] != before[name][0]}
     t.check(not changed, "writing back the options that were read changes none", changed)
 
@@ -54,7 +54,7 @@ def saved_options(t: Trial) -> None:
 @needs("cron rules")
 def cron(t: Trial) -> None:
     def rules() -> set[str]:
-        keys = json.dumps(t.sql("SELECT timer_key FROM queen.list_crons('idle3')"))
+        keys = json.dumps(t.sql("SELECT timer_key FROM queen.list_cron_rules('idle3')"))
         return {rule for rule in ("dropped", "kept", "added", "manual") if rule in keys}
 
     def start(release: str) -> Process:
@@ -152,11 +152,11 @@ def health(t: Trial) -> None:
     t.await_exit()
 
 
+@needs("a version check")
 def outdated(t: Trial) -> None:
     t.work(processes=0)
-    t.end_producers()
-    t.sql("DROP EXTENSION queen CASCADE")
-    t.install(BEFORE_PROTOCOL.number)
+    version = t.sql("SELECT extversion FROM pg_extension WHERE extname = 'queen'")[0][0]
+    t.sql(SET_VERSION, "1.4")   # its tables are today's
     try:
         t.sql("""SELECT queen.configure(%s, '{"visibility_timeout": 3600}')""", JOBS)
         t.send(names := [f"{queue}-early" for queue in t.queues])
@@ -165,62 +165,7 @@ def outdated(t: Trial) -> None:
         await_health(t, port, False, "before the extension is updated, sending works, and a worker is only live")
         t.let_pass(2.5)
     finally:
-        t.sql(UPDATE)
+        t.sql(SET_VERSION, version)
     t.finish_once(names, "it starts working by itself after the update")
     t.check(t.log().count(UPDATE) == 1, "it has said once what it waits for", t.log())
     await_health(t, port, True, "then it is ready")
-
-
-def before_update(t: Trial) -> None:
-    t.work(processes=0)
-    t.end_producers()
-    t.sql("DROP EXTENSION queen CASCADE")
-    t.install(RELEASED.number)
-    try:
-        t.work()
-        t.send(names := [f"{queue}-before" for queue in t.queues])
-        t.finish_once(names, f"a worker works on the extension of {RELEASED.number}")
-        t.service.hold(running := f"{JOBS}-during")
-        t.send([running])
-        t.wait_for("a job is running", lambda: t.service.deliveries(running))
-    finally:
-        t.sql(UPDATE)
-    t.service.reset()
-    t.send(names := [f"{queue}-after" for queue in t.queues])
-    t.finish_once([running, *names], "it keeps its job through the update, and goes on")
-
-
-def released_before_protocol(t: Trial) -> None:
-    released(t, BEFORE_PROTOCOL)
-
-
-def released(t: Trial, release: Release = RELEASED) -> None:
-    """Each version retries a job that the other has sent, and leaves the retry to the other."""
-    def answered_by(names: list[str]) -> set[str]:
-        return {delivery.worker for name in names for delivery in t.service.deliveries(name)}
-
-    if not release.is_in_history():
-        return t.say("ok", "# SKIP not available: git's history")
-    t.work(processes=0)
-    retried = []
-    for label, version, other in (("old", release, CURRENT), ("new", CURRENT, release), ("old", release, None)):
-        worker = t.add_worker(Settings(version=version), {"WORK_URL": t.service.url + label})
-        t.service.reset()
-        t.sql("SELECT queen.run_job(queue, message_id) FROM queen.list_jobs(%s, 'scheduled, retrying')", JOBS)
-        t.drain()
-        if other:
-            retried.append(name := f"jobs-{label}{release.commit[:4]}-framework")
-            t.service.answers[name] = RETRY._replace(retry_after=3600)
-            t.send([name], version=other)
-            t.wait_for("the job waits for its retry", lambda: t.jobs("state").get(name) in ("scheduled", "retrying"))
-            t.terminate(signal.SIGTERM, worker)
-            t.await_exit()
-    t.check(t.service.succeeded >= set(retried) and all(answered_by([name]) == {"old", "new"} for name in retried),
-            f"workers of {release.number} and of today run what the other has sent or retried", t.counts(retried))
-
-    t.add_worker(variables={"WORK_URL": t.service.url + "new"})
-    names = [f"{queue}-shared{release.commit[:4]}-{n}" for n in range(150) for queue in t.queues]
-    t.service.hold(*names)
-    t.send(names)
-    t.wait_for("both have work", lambda: answered_by(names) == {"old", "new"})
-    t.finish_once(names, "side by side, they run each message once")

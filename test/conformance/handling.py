@@ -59,10 +59,10 @@ def poison(t: Trial) -> None:
         t.check(t.service.deliveries("events-poison")[-1].ended < t.service.deliveries("events-poison-after")[0].began,
                 "its partition has waited for it")
 
-    for queue in t.queues:  # gives them new ids
-        t.sql("SELECT queen.redrive(%s)", queue)
+    for queue in t.queues:
+        t.sql("SELECT queen.retry_dead(%s, before => 'infinity')", queue)
     t.drain()
-    t.check(set(t.dead()) == set(bad) and min(t.counts(bad).values()) > 3, "it fails again after redrive", t.dead())
+    t.check(set(t.dead()) == set(bad) and min(t.counts(bad).values()) > 3, "it fails again after retry_dead", t.dead())
     t.service.answers.update(dict.fromkeys(bad, DONE))
     for queue in t.queues:
         t.sql("SELECT queen.retry_dead(%s, before => 'infinity')", queue)
@@ -160,7 +160,7 @@ def outlive(t: Trial, queue: str, seconds: int) -> None:
     def enough() -> bool:
         nonlocal waited
         jobs = t.jobs("message_id, state, date_part('epoch', run_at - now())", queue)
-        if t.sql("SELECT 1 FROM queen.list_dead(%s)", queue):
+        if t.sql("SELECT 1 FROM queen.search_dead(%s)", queue):
             raise Failure(f"a job that fails is retried for {seconds} s\n    it was dead after {waited:.0f} s")
         if name in jobs and jobs[name][1] in ("retrying", "scheduled"):
             waited += jobs[name][2]

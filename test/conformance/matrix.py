@@ -10,7 +10,7 @@ import isolating
 import stopping
 import stream
 import surviving
-from subjects import SHIPPED, Subject
+from subjects import Subject
 
 # These need the whole server, so their subjects take each step together.
 FIRST, LAST = surviving.stalled_commit, stream.stream
@@ -28,18 +28,13 @@ SCENARIOS = {scenario.__name__: scenario for scenario in (
     stopping.stop_timeout, stopping.stop_once, stopping.stop_deaf, stopping.quiet, holding.crash,
     isolating.crash_beside, surviving.witnessed, surviving.paused_pooler,
     surviving.small_pool, surviving.lost_answer, surviving.silence, surviving.blocked_log, declaring.cron,
-    declaring.open_creation, declaring.health, declaring.released, declaring.released_before_protocol,
-    declaring.outdated, declaring.before_update, LAST)}
+    declaring.open_creation, declaring.health, declaring.outdated, LAST)}
 
 QUICK_SUBJECTS = ["program", "python"]
 QUICK_SCENARIOS = """transaction connections trace poison undecodable fail retry postpone defaults long_work cancel
     stop consumer_right stop_timeout crash stream""".split()
 
-FOR_ALL_SHIPPED = "before_update"
-
-# The first two have to compile a release's program.
-NOT_SAMPLED = {("program", "released"), ("program", "released_before_protocol"),
-               *((name, scenario) for name in QUICK_SUBJECTS for scenario in QUICK_SCENARIOS)}
+NOT_SAMPLED = {(name, scenario) for name in QUICK_SUBJECTS for scenario in QUICK_SCENARIOS}
 
 Plan = dict[Subject, list[str]]
 
@@ -56,7 +51,7 @@ def sample(plan: Plan, size: int) -> Plan:
     for name in SCENARIOS:
         able = [subject for subject in plan if name in plan[subject] and (subject.name, name) not in NOT_SAMPLED]
         able.sort(key=lambda subject: (len(drawn[subject]), chance.random()))
-        for subject in [it for it in able if it.name in SHIPPED] if name == FOR_ALL_SHIPPED else able[:size]:
+        for subject in able[:size]:
             drawn[subject].add(name)
     return {subject: [name for name in names if name in drawn[subject]] for subject, names in plan.items()}
 

@@ -10,7 +10,7 @@ def check_given_back(t: Trial, names: list[str], what: str) -> None:
     """Takes all that is left, which has to be exactly those, in their first attempt."""
     t.end_sessions()
     leased = t.leased()
-    found = t.select_messages("attempt", "queen.dequeue(%s, 1000), queen.acknowledge(message_id, receipt)", JOBS)
+    found = t.select_messages("attempt", "queen.dequeue(%s, 1000), queen.complete(message_id, receipt)", JOBS)
     found |= t.select_messages("attempt", "queen.pop(%s, %s, max_messages => 1000, auto_ack => true)", EVENTS, GROUP)
     t.check(not leased and found == dict.fromkeys(names, 1), what, f"still leased: {list(leased)}; attempts: {found}")
 

@@ -37,6 +37,7 @@ LACKS = {
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
     "ending work early": dict.fromkeys(("celery_threads", "celery_solo"), "this pool of Celery's waits for its tasks"),
     "a witness": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
+    "a version check": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "being quiet": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "abandoning a handler": {"celery_solo": "the task runs in the worker's main thread"},
 }
@@ -107,8 +108,7 @@ class Program(Subject):
         options = settings.tuning("--concurrency", settings.concurrency, "--stop-timeout", f"{settings.stop_timeout}s")
         if settings.program_slots:
             options += ["--concurrency", str(settings.program_slots)]
-        if settings.version is CURRENT:
-            options += settings.tuning("--retries", "standard", "--on-429", "pause-key")
+        options += settings.tuning("--on-429", "pause-key")
         return [settings.version.program(), "work", "events", *settings.work_queues, "--group", "billing", *options,
                 "--url", environment["WORK_URL"]], {}
 

@@ -129,8 +129,8 @@ class Trial:
         subprocess.run(["createdb", "-p", str(self.server_port), "-T", "template0", self.subject.name], check=True)
         self.install()
 
-    def install(self, version: str | None = None) -> None:
-        self.sql("CREATE EXTENSION queen" + (f" VERSION '{version}'" if version else ""))
+    def install(self) -> None:
+        self.sql("CREATE EXTENSION queen")
         self.sql(Path(__file__).with_name("setup.sql").read_text("utf-8"))
 
     def connect(self, **parameters: object) -> Any:
@@ -217,7 +217,7 @@ class Trial:
                                              "max_rows => 1000)", queue)
 
     def dead(self, columns: str = "error") -> dict[str, Any]:
-        return self.select_messages(columns, "unnest(%s) queue, queen.list_dead(queue)", self.queues)
+        return self.select_messages(columns, "unnest(%s) queue, queen.search_dead(queue)", self.queues)
 
     def dead_jobs(self, queue: str = JOBS) -> dict[str, str | None]:
         """With their errors. One whose last attempt has timed out is dead before it has a dead letter."""

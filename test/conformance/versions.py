@@ -47,7 +47,7 @@ class Version:
 
 
 class Release(Version):
-    """From git's history. QUEEN_RELEASED_PROGRAM saves compiling the last release's program."""
+    """From git's history."""
 
     def __init__(self, number: str) -> None:
         self.number = number
@@ -67,7 +67,7 @@ class Release(Version):
 
     @once
     def program(self) -> str:
-        return self is RELEASED and os.environ.get("QUEEN_RELEASED_PROGRAM") or subprocess.check_output(
+        return subprocess.check_output(
             [f"{self.tree()}/tools/with_program.sh", "printenv", "QUEEN_PROGRAM"], text=True).strip()
 
     @once
@@ -79,4 +79,4 @@ class Release(Version):
         return package
 
 
-CURRENT, RELEASED, BEFORE_PROTOCOL = Version(), Release("1.3"), Release("1.2")
+CURRENT, RELEASED = Version(), Release("1.4")

@@ -15,7 +15,7 @@ CREATE TABLE history.cases (
 	needs_commits   boolean NOT NULL DEFAULT false
 );
 
-\set complete 'PERFORM queen.acknowledge(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;'
+\set complete 'PERFORM queen.complete(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;'
 \set postpone_zero 'PERFORM CASE message WHEN ''0'' THEN queen.postpone(message_id, receipt, ''0'') ELSE queen.complete(message_id, receipt) END FROM queen.dequeue(q, 2);'
 \set one_job 'PERFORM queen.enqueue(q, ''1'');'
 \set one_message 'PERFORM queen.push(q, ''1''); PERFORM queen.subscribe(q, ''default'');'
@@ -40,7 +40,7 @@ INSERT INTO history.cases (name, kind, options, setup, step) VALUES
 	$$PERFORM queen.enqueue(q, '1', dedup_key => 'k', on_duplicate => 'replace', delay => '1 h');$$),
 ('job dedup_key, dead', 'work', '{"max_delivery_attempts": 1, "dedup_until": "window"}', '',
 	$$PERFORM queen.enqueue(q, '1', dedup_key => 'k'); COMMIT;
-	PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
+	PERFORM queen.retry(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
 ('heartbeats of one job', 'work', '{}', :'one_job' || $$SELECT * INTO r FROM queen.dequeue(q, 1, '1 h');$$,
 	$$ASSERT queen.change_visibility(r.message_id, r.receipt, '1 h') IS NOT NULL;$$),
 ('one job requeued', 'work', '{}', :'one_job', $$PERFORM queen.requeue(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
@@ -50,15 +50,15 @@ INSERT INTO history.cases (name, kind, options, setup, step) VALUES
 ('a backlog beside a job that is postponed, one key', 'work', '{}',
 	$$PERFORM queen.enqueue(q, to_jsonb(k), key => 'k') FROM generate_series(0, 2 * n) k;$$, :'postpone_zero'),
 ('jobs with a history', 'work', '{"keep_finished": "1 day", "retry_delay": 0}', '',
-	:'one_job' || 'PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); COMMIT;' || :'complete'),
+	:'one_job' || 'PERFORM queen.retry(message_id, receipt) FROM queen.dequeue(q); COMMIT;' || :'complete'),
 ('retries of one job', 'work', '{"retry_delay": 0, "max_delivery_attempts": 100}', '',
 	$$IF i % 100 = 1 THEN PERFORM queen.enqueue(q, '1'); END IF;
-	PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
-('one job redriven', 'work', '{"max_delivery_attempts": 1}', :'one_job',
-	$$PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); COMMIT; ASSERT queen.redrive(q) = 1;$$),
-('one job redriven by its id', 'work', '{"max_delivery_attempts": 1}', :'one_job' || 'SELECT 0::bigint AS dead_id INTO r;',
-	$$PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); COMMIT;
-	SELECT dead_id INTO r FROM queen.list_dead(q, after_id => r.dead_id); ASSERT queen.redrive(q, dead_ids => ARRAY[r.dead_id]) = 1;$$),
+	PERFORM queen.retry(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
+('dead jobs retried', 'work', '{"max_delivery_attempts": 1}', '',
+	:'one_job' || $$PERFORM queen.retry(message_id, receipt) FROM queen.dequeue(q); COMMIT; ASSERT queen.retry_dead(q, before => 'infinity') = 1;$$ || :'complete'),
+('dead jobs retried by their ids', 'work', '{"max_delivery_attempts": 1}', 'SELECT NULL::text AS resume_after, 0::bigint AS dead_id INTO r;',
+	:'one_job' || $$PERFORM queen.retry(message_id, receipt) FROM queen.dequeue(q); COMMIT;
+	SELECT resume_after, dead_id INTO r FROM queen.search_dead(q, after => r.resume_after); ASSERT queen.retry_dead(q, dead_ids => ARRAY[r.dead_id]) = 1;$$ || :'complete'),
 ('one timer rescheduled', 'log', '{}', '', $$PERFORM queen.schedule(q, 'k', '1', delay => '1 h');$$),
 ('one timer scheduled and cancelled', 'log', '{}', '',
 	$$PERFORM queen.schedule(q, 'k', '1', delay => '1 h'); COMMIT; ASSERT queen.cancel(q, 'k') = 'cancelled';$$),
@@ -78,8 +78,8 @@ INSERT INTO history.cases (name, kind, options, setup, step) VALUES
 	PERFORM queen.peek_timer(q, 1000000 - i || ''); ASSERT NOT FOUND;$$),
 ('one timer rescheduled and peeked', 'log', '{}', '',
 	$$PERFORM queen.schedule(q, 'k', '1', delay => '1 h'); COMMIT; PERFORM queen.peek_timer(q, 'k'); ASSERT FOUND;$$),
-('one cron rule declared', 'log', '{}', '', $$PERFORM queen.schedule_cron(q, 'k', '@yearly', '1');$$),
-('one cron rule changed', 'log', '{}', '', $$PERFORM queen.schedule_cron(q, 'k', '@every ' || 10000 + i || 's', '1');$$),
+('one cron rule declared', 'log', '{}', '', $$PERFORM queen.declare_cron(q, 'k', '@yearly', '1');$$),
+('one cron rule changed', 'log', '{}', '', $$PERFORM queen.declare_cron(q, 'k', '@every ' || 10000 + i || 's', '1');$$),
 ('push dedup_key, dropped', 'log', '{}', '', $$PERFORM queen.push(q, '1', dedup_key => 'k');$$),
 ('push dedup_key, expired', 'log', '{"dedup_window": "1 microsecond"}', '', $$PERFORM queen.push(q, '1', dedup_key => 'k');$$),
 ('one partition popped', 'log', '{}', :'backlog', $$PERFORM queen.ack(lease) FROM queen.pop(q); ASSERT FOUND;$$),
@@ -118,7 +118,7 @@ INSERT INTO history.cases (name, kind, options, setup, aside, step, needs_commit
 ('lag under retention', 'log', '{"retention": "1 microsecond"}', :'one_message', $$PERFORM queen.push(q, '1'); COMMIT; CALL queen.maintain();$$,
 	$$PERFORM queen.lag(q, 'default');$$, true),
 ('retention of one partition', 'log', '{"retention": "1 microsecond"}', '', $$PERFORM queen.push(q, '1');$$, 'CALL queen.maintain();', true),
-('occurrences of one cron rule', 'log', '{}', $$PERFORM queen.schedule_cron(q, 'k', '@yearly', '1');$$,
+('occurrences of one cron rule', 'log', '{}', $$PERFORM queen.declare_cron(q, 'k', '@yearly', '1');$$,
 	$$UPDATE queen.log_timers SET deliver_at = clock_timestamp() WHERE queue = q;$$, $$ASSERT queen.fire_timers() = 1;$$, false),
 ('activity of one group', 'log', '{}', :'backlog',
 	$$UPDATE queen.log_groups g SET active_at = active_at - interval '2 minutes' FROM queen.queues u WHERE u.name = q AND u.queue_id = g.queue_id;$$,
@@ -131,7 +131,7 @@ SELECT unnest(names) AS name, most, reason FROM (VALUES
 		'a unique index checks a name against each deleted row that had it'),
 	('{timers of different keys fired, occurrences of one cron rule}', 50, 'fire_timers passes the fired timers; background workers do not'),
 	('{timers of one prefix cancelled}', NULL, 'cancel_prefix passes the deleted timers that have the prefix'),
-	('{one job redriven}', 20, 'redrive passes the deleted dead letters of the queue'),
+	('{dead jobs retried}', 50, 'retry_dead passes the deleted dead letters of the queue, and its ended leases'),
 	('{empty pops under retention}', 20, 'a pop passes up to 1,000 deleted segments')) e (names, most, reason);
 
 -- Each case runs with commits under a snapshot that another session holds, and in one transaction if it can.

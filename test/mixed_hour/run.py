@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""An hour of mixed load on stock settings, as a DBA would watch it. MINUTES (60) shortens it. Prints TAP.
+"""Most of an hour of mixed load on stock settings, as a DBA would watch it. MINUTES (50) changes that. Prints TAP.
 
 Database app is busy, and gets a backlog every tenth of the run. Database quiet sleeps between its timers.
 Meanwhile pgaudit logs, parallel reports want every worker slot, the owner dumps, and a standby is read, also by
@@ -15,7 +15,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "cluster"))
 from servers import Server, Session, Site, check, open_site, results, until  # noqa: E402
 
-SECONDS = 60 * int(os.environ.get("MINUTES", 60))
+SECONDS = 60 * int(os.environ.get("MINUTES", 50))
 SETTINGS = """
 shared_preload_libraries = 'queen, pgaudit'
 pgaudit.log = 'ddl, role'
@@ -78,7 +78,7 @@ def backlog(session: Session) -> None:
 
 
 def open_transaction(session: Session) -> None:
-    session.rows("BEGIN; SELECT FROM queen.list_jobs('jobs'), queen.list_dead('jobs'), queen.list_messages('events')")
+    session.rows("BEGIN; SELECT FROM queen.list_jobs('jobs'), queen.search_dead('jobs'), queen.list_messages('events')")
     done.wait(90)
     session.rows("COMMIT")
 

@@ -368,12 +368,9 @@ tests:
               summary: 'Jobs of type <b>"}{{.}} fail in queue jobs: no card'
               description: A fifth of the attempts fail, or more. queen.list_job_causes() groups their errors.
 
-  - name: a work queue and a group fail for ten minutes; another queue retries one job in a hundred, and one server sees no problem
+  - name: a work queue and a group fail for ten minutes, and only the group's counters decide
     interval: 1m
     input_series:
-      - {series: 'queen_counted_job_types{instance="new"}', values: '1x20'}
-      - {series: 'queen_queue_rejections_total{instance="new", queue="jobs", priority="medium"}', values: '0 60x19'}
-      - {series: 'queen_queue_messages_completed_total{instance="new", queue="jobs", priority="medium"}', values: '0 20x19'}
       - {series: 'queen_queue_rejections_total{queue="jobs", priority="medium"}', values: '0+100x10 1000x9'}
       - {series: 'queen_queue_messages_completed_total{queue="jobs", priority="medium"}', values: '0+10x20'}
       - {series: 'queen_group_rejections_total{queue="orders", consumer_group="billing"}', values: '0+100x10 1000x9'}
@@ -381,7 +378,7 @@ tests:
       - {series: 'queen_queue_rejections_total{queue="mail", priority="medium"}', values: '0+100x20'}
       - {series: 'queen_queue_messages_completed_total{queue="mail", priority="medium"}', values: '0+10000x20'}
     promql_expr_test:
-      - {expr: *firing, eval_time: 2m, exp_samples: [{labels: '{alertname="QueenMostAttemptsFail"}', value: 2}]}
+      - {expr: *firing, eval_time: 2m, exp_samples: [{labels: '{alertname="QueenMostAttemptsFail"}', value: 1}]}
       - {expr: *firing, eval_time: 12m, exp_samples: []}
 
   - name: the failures of a queue are spread over its types

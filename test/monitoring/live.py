@@ -120,11 +120,11 @@ def work(sql: Sql, broken: bool) -> None:
     for group in ("billing", "audit") if broken else ("billing", "audit", "shipping"):
         sql(f"SELECT queen.pop('orders', '{group}', 100, max_partitions => 10, auto_ack => true)")
     for queue in ("jobs",) if broken else ("jobs", "mails"):
-        sql(f"SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('{queue}', 100)")
+        sql(f"SELECT queen.complete(message_id, receipt) FROM queen.dequeue('{queue}', 100)")
     if broken:
         sql("SELECT queen.enqueue('jobs', '\"poison\"')")
         for _ in range(2):
-            sql("SELECT queen.reject(message_id, receipt) FROM queen.dequeue('jobs')")
+            sql("SELECT queen.retry(message_id, receipt) FROM queen.dequeue('jobs')")
 
 
 def break_things(sql: Sql, other_session: Sql) -> None:
@@ -170,7 +170,6 @@ def scraped_problems(db: Database) -> dict[str, float]:
 
 
 def check_problem_metric() -> None:
-    check(scraped_problems(Database("1.3")) == {}, "version 1.3 is scraped without problems, and without an error")
     db = Database()
     db.sql("SELECT queen.create_queue('reports', 'work'), queen.declare_cron('reports', 'nightly', '@every 1s', '1')")
     assert until(lambda: db.sql("SELECT queen.fail(message_id, receipt) FROM queen.dequeue('reports')"))

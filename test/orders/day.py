@@ -48,14 +48,14 @@ class Day:
             self.conn.close()
             self.conn = None
 
-    def open(self, defaults: str) -> None:
+    def open(self) -> None:
         subprocess.run(["createdb", "-p", str(self.server.port), "-O", ROLE, "app"], check=True)
         self.sql("CREATE EXTENSION queen")
         self.sql("SELECT queen.grant_producer(%s), queen.grant_consumer(%s)", ROLE, ROLE)
         if self.app.runs_in_server:
             self.sql("SELECT queen.grant_handlers(%s)", ROLE)
         self.await_server()
-        self.app.install(self.port, defaults)
+        self.app.install(self.port)
         for _ in range(2):
             self.app.start_worker()
         self.sql("INSERT INTO orders SELECT unnest(%s)", list(self.orders))

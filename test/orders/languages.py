@@ -35,9 +35,8 @@ class Application:
         self.started = 0
         self.sender: Process | None = None
 
-    def install(self, port: int, defaults: str) -> None:
-        self.blocks = blocks_of(self.page.read_text("utf-8").replace('"1.4"', f'"{defaults}"')
-                                .replace("'1.4'", f"'{defaults}'"))
+    def install(self, port: int) -> None:
+        self.blocks = blocks_of(self.page.read_text("utf-8"))
         suite = self.blocks[0].suites[0]
         if suite == "node":
             need("npm")
@@ -117,8 +116,8 @@ class SqlHandler(Application):
     runs_in_server = True
     conn = None
 
-    def install(self, port: int, defaults: str) -> None:
-        super().install(port, defaults)
+    def install(self, port: int) -> None:
+        super().install(port)
         self.port = port
         self.deploy()
 

@@ -21,10 +21,10 @@ from trial import Failure  # noqa: E402
 ORDERS = 500
 
 
-def passes(day: Day, defaults: str) -> bool:
+def passes(day: Day) -> bool:
     with contextlib.closing(day):
         try:
-            day.open(defaults)
+            day.open()
             day.live()
             findings = day.findings()
         except Failure as failure:
@@ -39,7 +39,6 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", default=os.environ.get("SEED") or "1", help="decides which steps fail")
     parser.add_argument("--pooled", action="store_true", help="through pgbouncer in transaction mode")
-    parser.add_argument("--defaults", default="1.4", help="replaces that version in the pages' code")
     parser.add_argument("languages", nargs="*", help=f"of {', '.join(LANGUAGES)}")
     arguments = parser.parse_args()
     if unknown := {*arguments.languages} - {*LANGUAGES}:
@@ -61,7 +60,7 @@ def main() -> None:
             pooler = Pooler(directory, server, [ROLE], size=60)
             cleanup.callback(pooler.stop)
             port = pooler.port
-        results = [passes(Day(app, draw(ORDERS, arguments.seed), server, port), arguments.defaults)
+        results = [passes(Day(app, draw(ORDERS, arguments.seed), server, port))
                    for app in map(LANGUAGES.get, arguments.languages or LANGUAGES) if available([app.like.name])]
     sys.exit(not all(results))
 

@@ -113,7 +113,7 @@ def consumer(group):
         return rows
 
     def jobs(cur):
-        cur.execute("SELECT message, queen.acknowledge(message_id, receipt) FROM queen.dequeue('jobs', 20, '1 h')")
+        cur.execute("SELECT message, queen.complete(message_id, receipt) FROM queen.dequeue('jobs', 20, '1 h')")
         rows = [message for message, is_done in cur.fetchall() if is_done]
         note(cur, group, rows)
         return rows

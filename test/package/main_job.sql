@@ -22,7 +22,7 @@ SELECT queen.ack(:'lease') AS acknowledged;
 SELECT queen.enqueue('mails', '{"to": "a@example.org"}', 'high') IS NOT NULL AS enqueued;
 SELECT message_id, receipt, message FROM queen.dequeue('mails') \gset
 \echo :message
-SELECT queen.acknowledge(:'message_id', :'receipt') AS acknowledged;
+SELECT queen.complete(:'message_id', :'receipt') AS acknowledged;
 
 SELECT queen.collect() IS NOT NULL AS collected;
 SELECT queue, consumer_group, ready, delivered FROM queen.pg_stat_queen_groups ORDER BY queue;

@@ -20,9 +20,8 @@ END
 check "the server starts with queen preloaded" restart
 check "... from the image" as_postgres grep $mounted/lib/queen.so "/proc/$(head -n 1 /var/lib/postgresql/18/main/postmaster.pid)/maps"
 check "queen check has no objection" as_postgres queen check
-check "version 1.2 is created" sql postgres "CREATE EXTENSION queen VERSION '1.2'"
-check "... and updated" sql postgres "ALTER EXTENSION queen UPDATE"
-check "... to the image's version" is "$(sed -nE "s/^default_version = '(.*)'/\1/p" $mounted/share/extension/queen.control)" postgres \
+check "the extension is created" sql postgres "CREATE EXTENSION queen"
+check "... in the image's version" is "$(sed -nE "s/^default_version = '(.*)'/\1/p" $mounted/share/extension/queen.control)" postgres \
 	"SELECT extversion FROM pg_extension WHERE extname = 'queen'"
 check "a delayed job is sent to a handler" sql postgres "CREATE TABLE done (job jsonb);
 	CREATE FUNCTION handle(job jsonb) RETURNS void LANGUAGE sql AS 'INSERT INTO done VALUES (job)';

@@ -2,7 +2,7 @@
 # run.sh [PART…]: installs queen on fresh systems (tools/fresh.sh) as its users do, each without a checkout.
 #
 #   package   the Debian package: install, configure, the main job, remove. This is the default.
-#   upgrade   the package of each earlier release is replaced by this one with queues in use, preloaded, not, and in a cluster
+#   upgrade   the package of the last release is replaced by this one with queues in use, preloaded, not, and in a cluster
 #   archive   the PGXN archive, by pgxnclient
 #   git       git clone, make, sudo make install
 #   program   the program queen without a server: as a Debian package, and from a git URL
@@ -22,8 +22,7 @@ cd "$TOP"
 . tools/parts.sh
 unset PG_MAJOR PG_CONFIG # this machine's
 
-declare -A commit_of
-while read -r version commit; do commit_of[$version]=$commit; done <sql/released/COMMITS
+read -r last_release last_commit < <(tail -n 1 sql/released/COMMITS)
 
 release_parts=(release_{files,regress,image,program,start,dockerfile})
 all=(package upgrade archive git program image "${release_parts[@]}")
@@ -64,16 +63,12 @@ test_package() {
 	on_fresh_system "--download-only $deb" "/srv/test/package.sh $deb"
 }
 
-# test_upgrade VERSION. Release 1.0 had no packaging: it gets that of 1.1, without the later entry of the changelog.
 test_upgrade() {
-	local old=$work/$1 new_deb old_deb old_cli
-	git cat-file -e "${commit_of[$1]}^{commit}" 2>/dev/null || { say "SKIPPED, not available: the commit of release $1" && return; }
-	mkdir -p "$old/examples" && git archive "${commit_of[$1]}" | tar -x -C "$old" &&
-		{ [ "$1" != 1.0 ] || git archive "${commit_of[1.1]}" debian tools/deb.sh | tar -x -C "$old"; } &&
-		sed -i "/^queen ($1\./,\$!d" "$old/debian/changelog" &&
-		old_deb=$(make_deb "$old" "$1") && new_deb=$(make_deb . new) && cp -R "$old/demo" "$srv/$1-demo" &&
-		old_cli=$(find "$old/build/deb" -name 'queen-cli_*.deb' -exec cp {} "$srv/" ';' -printf /srv/%f) &&
-		on_fresh_system "--download-only $old_deb $old_cli python3-psycopg2 $(basename "${old_deb%-queen_*}")-plproxy" "/srv/test/upgrade.sh $old_deb $new_deb $old_cli"
+	local old=$work/old new_deb old_deb
+	git cat-file -e "$last_commit^{commit}" 2>/dev/null || { say "SKIPPED, not available: the commit of release $last_release" && return; }
+	mkdir "$old" && git archive "$last_commit" | tar -x -C "$old" &&
+		old_deb=$(make_deb "$old" old) && new_deb=$(make_deb . new) &&
+		on_fresh_system "--download-only $old_deb python3-psycopg2 $(basename "${old_deb%-queen_*}")-plproxy" "/srv/test/upgrade.sh $old_deb $new_deb"
 }
 
 # what the documents want for a build, and a server
@@ -107,11 +102,5 @@ test_git() {
 
 . test/package/release.sh
 
-for name; do
-	if [ "$name" = upgrade ]; then
-		for from in $(printf '%s\n' "${!commit_of[@]}" | sort -V); do part "upgrade from $from" counted test_upgrade "$from"; done
-	else
-		part "$name" counted "test_$name"
-	fi
-done
+for name; do part "$name" counted "test_$name"; done
 parts_report

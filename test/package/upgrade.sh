@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# upgrade.sh OLD.deb NEW.deb [OLD_CLI.deb]: the package is replaced while producers and consumers work; no transaction may fail for it,
+# upgrade.sh OLD.deb NEW.deb: the package is replaced while producers and consumers work; no transaction may fail for it,
 # and every message is delivered once, in its order. Once with queen preloaded, once without, and once in a cluster.
-# The old version's demo, which is next to its package, must work afterwards, with the old CLI if there was one.
 . "$(dirname "$0")/check.sh"
 old=$1 new=$2
 version_of() { dpkg-deb -f "$1" Version | cut -d. -f1,2; }
@@ -33,7 +32,7 @@ step() {
 }
 switch_to() { install_package --allow-downgrades "$1" && find_major && restart; }
 
-check "$from installs" install_package "$old" "${@:3}" python3-psycopg2
+check "$from installs" install_package "$old" python3-psycopg2
 find_major
 
 for way in preloaded "not preloaded"; do
@@ -60,10 +59,7 @@ for way in preloaded "not preloaded"; do
 	wait "$load"
 	check "$from, $way: no transaction failed, every message came once and in order" [ "$?" = 0 ]
 	sed 's/^/# /' /tmp/load.log
-	[ "$way" != preloaded ] ||
-		check "$from: its demo runs on $to" as_postgres env PGHOST=/run/postgresql PGPORT="$(sql postgres 'SHOW port')" PGDATABASE="$database" "${old%/*}-demo/demo.sh"
 done
 
-[ "$from" != 1.0 ] || exit 0 # which has no queen_cluster
 check "$from installs again, with PL/Proxy" install_package --allow-downgrades "$old" "postgresql-$major-plproxy"
 PATH=/usr/lib/postgresql/$major/bin:$PATH QUEEN_SERVER_DATA=~postgres python3 -B "$here/../cluster/update.py" "$from" dpkg --install "$new"

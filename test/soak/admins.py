@@ -65,25 +65,28 @@ class Redriver(Actor):
 
     def redrive(self, tx: int):
         queue = self.rng.choice(("hot", "wide", "strict"))
-        group = self.rng.choice((None, None, "nack", "lossy"))
         purge = self.rng.random() < 0.3
-        # a letter is copied before it can be deleted: the ids are named. What may be purged is to be known, too
-        self.do("""
-            INSERT INTO soak.letters
-            SELECT %s, dead_id, queue, partition, consumer_group, msg_offset, attempts FROM queen.dead_letters
-            WHERE queue = %s AND (dead_id %% 5 = 0 OR NOT %s) AND (%s::text IS NULL OR consumer_group = %s)
-                AND consumer_group <> 'seek'
-            ORDER BY random() LIMIT 50
-            RETURNING dead_id""", tx, queue, purge, group, group)
-        ids = [row[0] for row in self.cursor.fetchall()]
-        if not ids:
+        # A letter is copied before it can be deleted, so the call names its group and message.
+        letters = self.rows("""
+            WITH eligible AS (
+                SELECT dead_id, queue, partition, consumer_group, msg_offset, attempts, message_id
+                FROM queen.dead_letters WHERE queue = %s AND (dead_id %% 5 = 0 OR NOT %s) AND consumer_group <> 'seek'),
+            chosen AS (
+                SELECT * FROM eligible
+                WHERE consumer_group = (SELECT consumer_group FROM eligible ORDER BY random() LIMIT 1)
+                ORDER BY random() LIMIT 50),
+            copied AS (
+                INSERT INTO soak.letters
+                SELECT %s, dead_id, queue, partition, consumer_group, msg_offset, attempts FROM chosen)
+            SELECT consumer_group, message_id::text FROM chosen""", queue, purge, tx)
+        if not letters:
             return
         if self.rng.random() < 0.3:
             time.sleep(self.rng.random() * 0.05)
-        if purge:
-            self.do("INSERT INTO soak.redrives SELECT %s, queen.purge_dead(%s, %s, %s)", tx, queue, group, ids)
-        else:
-            self.do("INSERT INTO soak.redrives SELECT %s, queen.redrive(%s, %s, %s)", tx, queue, group, ids)
+        selection = "%s, consumer_group => %s, matching => '$queen_id == $ids[*]', vars => %s"
+        call = f"delete_dead({selection})" if purge else f"retry_dead({selection}, to_group_only => false)"
+        self.do(f"INSERT INTO soak.redrives SELECT %s, queen.{call}",
+                tx, queue, letters[0][0], json.dumps({"ids": [message_id for _, message_id in letters]}))
         if self.rng.random() < 0.5:
             time.sleep(self.rng.random() * 0.2)  # the other one meets what is taken and not committed
 

@@ -185,19 +185,17 @@ CREATE FUNCTION flowed.cancel() RETURNS void LANGUAGE sql AS $$
 	FROM (SELECT * FROM flowed.jobs JOIN flowed.pending USING (job) WHERE is_victim ORDER BY random() LIMIT 1) j
 	WHERE queen.cancel_job(queue, job, force => random() < 0.3) LIKE 'cancel%' $$;
 
--- queen.redrive would give a new id to a job without steps or links.
 -- The lock keeps queen.run_job from ending the wait of a job that another call has just revived.
 CREATE FUNCTION flowed.revive() RETURNS void LANGUAGE sql SET client_min_messages = error AS $$
 	SELECT pg_advisory_xact_lock(1);
 	INSERT INTO flowed.acts
 	SELECT message_id, CASE WHEN way = 'delete' THEN 'deleted' WHEN way = 'run' AND error LIKE 'a job that it needs%' THEN 'excused' ELSE 'retried' END
-	FROM (SELECT *, flowed.one_of('run', 'retry', CASE WHEN flow IS NULL THEN 'retry' ELSE 'redrive' END, 'delete') AS way
+	FROM (SELECT *, flowed.one_of('run', 'retry', 'retry', 'delete') AS way
 		FROM queen.dead_letters ORDER BY random() LIMIT 1) d
 	WHERE 0 < CASE way
 		WHEN 'run' THEN (queen.run_job(queue, message_id) IN ('ready', 'waiting'))::integer
 		WHEN 'retry' THEN queen.retry_dead(queue, containing => message, since => dead_at, before => dead_at + '1 us')
-		WHEN 'redrive' THEN queen.redrive(queue, dead_ids => ARRAY[dead_id])
-		ELSE queen.purge_dead(queue, dead_ids => ARRAY[dead_id]) END $$;
+		ELSE queen.delete_dead(queue, containing => message, since => dead_at, before => dead_at + '1 us') END $$;
 
 -- One turn of a client. The seed is between 0 and 1.
 CREATE PROCEDURE flowed.take_turn(seed float8, sends boolean) LANGUAGE plpgsql AS $$

@@ -37,7 +37,7 @@ JOB_INVARIANTS = {
     "job order": "higher priorities go first, then the jobs of a key in their order; keys take turns",
     "job starves": "within a priority and key, neither new jobs nor those that come back get more than ten ahead",
 }
-ENDS = {"acknowledge": "completed", "cancel": "cancelled", "redrive": "absent"}  # the state after each kind of end
+ENDS = {"acknowledge": "completed", "cancel": "cancelled"}  # the state after each kind of end
 KEY_PATIENCE = 1  # seconds for which a revived job waits for the producer that has locked its dedup_key
 CLOCK_DRIFT = 0.002  # seconds: rates go by the monotonic clock, and the history by the wall clock
 
@@ -417,13 +417,6 @@ class History:
         self.check_alive(job, call)
         job.aged = True
 
-    def redrive(self, job: Job, call: Call):
-        """The job was a dead letter; a put of the same transaction is what it has become."""
-        self.finish(job, call, "redriven")
-        job.death = Place(call.message_id, "dead", call.until, call.attempt)
-        if call.content != job.put.content or call.key != job.put.key:
-            raise Violation("job content", f"{job} was redriven as {call.content} with key {call.key}")
-
     def check_alive(self, job: Job, call: Call):
         if job.end is not None:
             raise Violation("job ends twice", f"{job}: {call.kind} after {job.end.kind} (call {call.id})")
@@ -499,8 +492,7 @@ class History:
 
     @staticmethod
     def check_cancelled(job: Job):
-        redrives = [job.end] if job.end and job.end.kind == "redrive" else []
-        for call in (*(delivery.take for delivery in job.deliveries), *job.runs, *redrives):
+        for call in (*(delivery.take for delivery in job.deliveries), *job.runs):
             if job.was_cancelled_for(call):
                 raise Violation("cancelled", f"{job}: {call.kind} after its cancellation (call {call.id})")
 

@@ -7,7 +7,7 @@ from queues import WorkQueue
 
 def check(*calls, places=None, now=1000, crashes=(), exact=False, **options):
     """Call number n runs from n to n + 0.1 in a transaction of its own, and sees all before it. Unless places are
-    given, the jobs that have no acknowledge, cancel or redrive are in queen.messages."""
+    given, the jobs that have no acknowledge or cancel are in queen.messages."""
     made = []
     for n, (kind, job, changed) in enumerate(calls):
         fields = {"id": n, "kind": kind, "queue": "q", "message_id": job, "xid": n, "snapshot": f"{n}:{n}:",
@@ -15,7 +15,7 @@ def check(*calls, places=None, now=1000, crashes=(), exact=False, **options):
                   "on_duplicate": "drop", "receipt": "r", "attempt": 1, "until": n + 5, "expires_at": 9999}
         made.append(Call(**fields | changed))
     if places is None:
-        ended = {call.message_id for call in made if call.kind in ("acknowledge", "cancel", "redrive") and call.done}
+        ended = {call.message_id for call in made if call.kind in ("acknowledge", "cancel") and call.done}
         places = [Place(job, "messages") for job in {call.message_id for call in made} - ended]
     History({"q": WorkQueue(**options)}, crashes, exact).check(made, places, now)
 
@@ -24,8 +24,8 @@ def calls_of(kind: str):
     return lambda job="a", **changed: (kind, job, changed)
 
 
-put, refuse, take, ack, reject, requeue, hide, cancel, age, redrive = map(calls_of, (
-    "put", "refuse", "take", "acknowledge", "reject", "requeue", "change_visibility", "cancel", "age", "redrive"))
+put, refuse, take, ack, reject, requeue, hide, cancel, age = map(calls_of, (
+    "put", "refuse", "take", "acknowledge", "reject", "requeue", "change_visibility", "cancel", "age"))
 
 
 def case(invariant: str | None, what: str, *calls, **arguments):
@@ -69,9 +69,6 @@ case("job ends twice", "a job is a timer and a message", put(), places=[Place("a
 case("job ends twice", "a completed job runs again", put(), take(), ack(), take(attempt=2))
 case("job ends twice", "a cancelled job runs", put(), cancel(), take())
 case(None, "a cancel that came too late", put(), cancel(done=False), take())
-case(None, "a dead job is redriven", put(), redrive(attempt=4), put("b"))
-case("job ends twice", "a dead job is redriven twice", put(), redrive(attempt=4), redrive(attempt=4))
-case("job content", "a job is redriven without its key", put(key="x"), redrive(attempt=4))
 
 # ---- deliveries ----
 

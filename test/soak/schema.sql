@@ -97,8 +97,8 @@ CREATE TABLE soak.jobs (
 	delay      float8,                            -- seconds
 	ttl        float8,
 	receipt    uuid,
-	attempt    integer,                           -- redrive: those of the dead letter …
-	until      timestamptz,                       -- the end of its visibility; redrive: … and when it died
+	attempt    integer,
+	until      timestamptz,                       -- the end of its visibility
 	expires_at timestamptz,
 	via        text,                              -- the function, if its name is not the kind
 	most       integer,                           -- put: its own maximum of attempts; configure_key: the key's limit

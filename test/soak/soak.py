@@ -30,7 +30,7 @@ from pushers import KeyedPusher, Preparer, Pusher
 from queues import FOLLOWED, PRELOADED, QUEUES, WORK_QUEUES
 from timekeepers import FIRED, RULE, Timekeeper
 from watchers import COLLECTED, COLLECTED_NAMES, LOOK_NAMES, LOOKS, Collector, Owner, Watcher
-from workers import (Ager, AnyWorker, Canceller, Enqueuer, Finisher, JobRedriver, Procrastinator, Soloist, Steerer,
+from workers import (Ager, AnyWorker, Canceller, Enqueuer, Finisher, Procrastinator, Soloist, Steerer,
                      Tuner, Worker)
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -74,7 +74,6 @@ JOB_CAST = (
     (Tuner, 1),
     (Canceller, 1),
     (Ager, 1),
-    (JobRedriver, 2),
     (Owner, 1),
     (Collector, 1),
     (Keeper, 2),
@@ -179,7 +178,7 @@ def set_up():
     for name, work_queue in WORK_QUEUES.items():
         sql("SELECT queen.create_queue(%s, 'work', %s)", name, json.dumps(work_queue.options))
     sql("SELECT queen.create_queue('timed'), queen.create_queue(%s)", RULE[0])
-    sql("SELECT queen.schedule_cron(%s, %s, '@every 1s', '\"tick\"')", *RULE)
+    sql("SELECT queen.declare_cron(%s, %s, '@every 1s', '\"tick\"')", *RULE)
 
 
 def keep_partitions(queue: str, count: int):
@@ -415,7 +414,7 @@ NEEDED_OF_LOGS = {
 NEEDED = {
     "commits": 20, "failures": 1, "enqueued": 10, "dequeued again": 0.5,
     "jobs completed": 5, "jobs dead": 0.05, "jobs dead by ttl": 0.05, "jobs aged": 0.05, "jobs expired": 0.05,
-    "jobs cancelled": 0.1, "jobs replaced": 0.2, "jobs redriven": 0.05, "jobs refused": 0.1, "jobs chained": 0.05,
+    "jobs cancelled": 0.1, "jobs replaced": 0.2, "jobs refused": 0.1, "jobs chained": 0.05,
     "jobs in order": 1, "jobs dropped until done": 0.1, "jobs dropped until delivered": 0.1,
     "jobs dropped until window": 0.1, "jobs postponed": 0.2, "jobs failed": 0.05, "jobs revived": 0.05,
     "jobs cancelled while held": 0.03, "jobs in the history": 1, "by enqueue_many": 1, "by complete": 1,

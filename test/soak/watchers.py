@@ -11,7 +11,7 @@ from queues import WORK_QUEUES
 EDITED = tuple(name for name, queue in WORK_QUEUES.items() if queue.edited)
 VIEWS = ("pg_stat_queen_queues", "pg_stat_queen_groups", "pg_stat_queen_collector")
 # A count and what shows it differ by as much, in one snapshot; of what was collected right now.
-COUNTED = {"counts of work queues agree with their messages": "SELECT count(*) FROM queen.rollup_drift()"}
+COUNTED = {"counts of work queues agree with their messages": "SELECT count(*) FROM queen_internal.rollup_drift()"}
 SHOWN = {
     "the collected state is what there is": """
         WITH collected AS MATERIALIZED (SELECT queen.collect() AS at)

@@ -22,6 +22,8 @@ DELIVERED = """message_id, receipt, attempt, visible_until, expires_at, message 
 # what queen has added by itself in this transaction
 UNRECORDED = "queen.messages m WHERE NOT EXISTS (SELECT FROM soak.jobs j WHERE j.message_id = m.message_id)"
 SECONDS = "make_interval(secs => %s)"
+# The function for each kind of end in soak.jobs.
+FUNCTIONS = {"acknowledge": "complete", "reject": "retry", "requeue": "requeue"}
 
 
 class JobActor(Actor):
@@ -161,14 +163,14 @@ class JobActor(Actor):
                     message_id=message_id, receipt=receipt, via=function, **noted)
 
     def end(self, tx: int, kind: str, queue: str, message_id: str, receipt: str):
-        self.record(tx, kind, queue, "done", f"SELECT queen.{kind}(%s, %s)", message_id, receipt,
+        self.record(tx, kind, queue, "done", f"SELECT queen.{FUNCTIONS[kind]}(%s, %s)", message_id, receipt,
                     message_id=message_id, receipt=receipt)
 
     def end_batch(self, tx: int, kind: str, queue: str, deliveries: list):
         arrays = [list(column) for column in zip(*deliveries)]
         self.record(tx, kind, queue, "message_id, receipt, done", f"""
             SELECT * FROM ROWS FROM (unnest(%s::uuid[]), unnest(%s::uuid[]),
-                queen.{kind}_batch(%s::uuid[], %s::uuid[]))""", *arrays, *arrays)
+                queen.{FUNCTIONS[kind]}_batch(%s::uuid[], %s::uuid[]))""", *arrays, *arrays)
 
     def change_visibility(self, tx: int, queue: str, message_id: str, receipt: str):
         self.record(tx, "change_visibility", queue, "until, done",
@@ -455,35 +457,6 @@ class Ager(JobActor):
                 WHERE name = %s AND expires_at > now() + interval '1 day' LIMIT 3 FOR UPDATE OF m SKIP LOCKED)
             RETURNING message_id""", queue))
         self.pause(0.5)
-
-
-class JobRedriver(JobActor):
-    """Redrives dead jobs that another one is at, too."""
-
-    role = "job-redriver"
-
-    def step(self):
-        self.transaction(self.redrive, end=self.some_end())
-        self.pause(0.2)
-
-    def redrive(self, tx: int):
-        queue = self.some_queue()
-        letters = self.rows("""
-            SELECT dead_id, message_id, attempts, dead_at FROM queen.dead_letters WHERE queue = %s
-            ORDER BY dead_id DESC LIMIT 5""", queue)
-        ((began, answer),) = self.rows("SELECT statement_timestamp(), queen.redrive(%s, dead_ids => %s::bigint[])",
-                                       queue, [letter[0] for letter in letters])
-        new = f"FROM {UNRECORDED} AND headers -> 'queen_redriven' ->> 'message_id' = %s"
-        what = "message #>> '{}', headers ->> 'queen_key'"
-        for _, old, attempts, dead_at in letters:
-            self.record(tx, "redrive", queue, "content, key", f"SELECT {what} {new}", old,
-                        message_id=old, attempt=attempts, until=dead_at)
-            answer -= len(self.record(tx, "put", queue, "message_id, content, key, priority, most", f"""
-                SELECT message_id, {what}, (%s::text[])[4 - priority], (headers ->> 'queen_max_attempts')::int
-                {new}""", list(PRIORITIES), old, began=began))
-        if answer != 0:
-            self.note("violation", "answers", f"redrive of {queue} answered {answer} more than it added")
-        self.pause(0.02)
 
 
 class Finisher(JobActor):

@@ -14,7 +14,7 @@ step begin1	{ BEGIN; }
 step pop1	{ SELECT msg_offset FROM queen.pop('q', 'g', auto_ack => true); }
 step lease1	{ SELECT msg_offset FROM queen.pop('q', 'g', lease_time => '1 h'); }
 step dequeue1	{ SAVEPOINT a; SELECT count(*) FROM queen.dequeue('jobs', 2, '1 h'); }
-step work1	{ SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('jobs', 1, '1 h'); }
+step work1	{ SELECT queen.complete(message_id, receipt) FROM queen.dequeue('jobs', 1, '1 h'); }
 step commit1	{ COMMIT; }
 
 session s2

@@ -23,7 +23,7 @@ step commit2	{ COMMIT; }
 session s3
 step push3	{ SELECT queen.push('q', '4') IS NOT NULL AS pushed; }
 step pop3	{ SELECT msg_offset FROM queen.pop('q', auto_ack => true); }
-step list	{ SELECT queue, partitions, o ->> 'lease_time' AS lease_time, o ->> 'max_deliveries' AS max_deliveries, o ->> 'compression' AS compression FROM queen.list_queues() l(queue, kind, partitions, o); }
+step list	{ SELECT queue, (SELECT count(*) FROM queen.list_partitions(l.queue)) AS partitions, o ->> 'lease_time' AS lease_time, o ->> 'max_deliveries' AS max_deliveries, o ->> 'compression' AS compression FROM queen.describe_queues() l(queue, kind, paused, o); }
 
 permutation begin1 conf1 conf2 commit1 list
 permutation begin1 conf1 conf2 rollback1 list

@@ -6,7 +6,7 @@ setup
 	CREATE EXTENSION IF NOT EXISTS queen;
 	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q');
-	SELECT s.verdict FROM queen.schedule_cron('q', 'due', '@every 1h', '"due"') s;
+	SELECT s.verdict FROM queen.declare_cron('q', 'due', '@every 1h', '"due"') s;
 	UPDATE queen.log_timers SET deliver_at = deliver_at - interval '61 min';
 	UPDATE queen.log_timer_rules SET next_at = next_at - interval '61 min', anchor_at = anchor_at - interval '61 min';
 }
@@ -29,9 +29,9 @@ step save1		{ SAVEPOINT s; }
 step back1		{ ROLLBACK TO s; }
 step rr1		{ BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1 AS snapshot; }
 step end1		{ SELECT queen.unschedule_cron('q', 'due'); }
-step same1		{ SELECT s.verdict FROM queen.schedule_cron('q', 'due', '@every 1h', '"same"') s; }
-step other1		{ SELECT s.verdict FROM queen.schedule_cron('q', 'due', '@every 2h', '"other"') s; }
-step new1		{ SELECT s.verdict FROM queen.schedule_cron('q', 'new', '@every 1h', '"s1"') s; }
+step same1		{ SELECT s.verdict FROM queen.declare_cron('q', 'due', '@every 1h', '"same"') s; }
+step other1		{ SELECT s.verdict FROM queen.declare_cron('q', 'due', '@every 2h', '"other"') s; }
+step new1		{ SELECT s.verdict FROM queen.declare_cron('q', 'new', '@every 1h', '"s1"') s; }
 step endnew1	{ SELECT queen.unschedule_cron('q', 'new'); }
 step lock1		{ SELECT timer_key FROM queen.log_timer_rules FOR UPDATE; }
 step push1		{ SELECT queen.push('q', '"pushed"') IS NOT NULL AS pushed; }
@@ -41,8 +41,8 @@ step rollback1	{ ROLLBACK; }
 
 session s2
 step end2		{ SELECT queen.unschedule_cron('q', 'due'); }
-step same2		{ SELECT s.verdict FROM queen.schedule_cron('q', 'due', '@every 1h', '"same 2"') s; }
-step new2		{ SELECT s.verdict FROM queen.schedule_cron('q', 'new', '@every 1h', '"s2"') s; }
+step same2		{ SELECT s.verdict FROM queen.declare_cron('q', 'due', '@every 1h', '"same 2"') s; }
+step new2		{ SELECT s.verdict FROM queen.declare_cron('q', 'new', '@every 1h', '"s2"') s; }
 step endnew2	{ SELECT queen.unschedule_cron('q', 'new'); }
 step drop2		{ SELECT queen.drop_queue('q'); }
 step past2		{ WITH m AS (UPDATE queen.log_timers SET deliver_at = deliver_at - interval '61 min', retry_at = NULL WHERE timer_key = E'\x01new' RETURNING deliver_at) UPDATE queen.log_timer_rules SET next_at = m.deliver_at, anchor_at = anchor_at - interval '61 min' FROM m WHERE timer_key = 'new'; }
@@ -50,7 +50,7 @@ step again2		{ UPDATE queen.log_timers SET retry_at = now() - interval '1 s'; }
 # what waits, with its rule; half of a pair would have nulls
 step look		{ SELECT r.timer_key AS rule, r.cron, r.message, substr(t.timer_key, 2) AS waits_for, t.deliver_at = r.next_at AS agree, t.deliver_at > now() AS later FROM queen.log_timer_rules r FULL JOIN queen.log_timers t ON t.timer_key = E'\x01' || r.timer_key ORDER BY 1, 4; }
 step log		{ SELECT message FROM queen.peek('q'); }
-step queues		{ SELECT queue FROM queen.list_queues() ORDER BY 1; }
+step queues		{ SELECT queue FROM queen.describe_queues() ORDER BY 1; }
 
 # the fire has it: too late, at once; whatever becomes of the fire then
 permutation firebegin end1 same1 other1 firecommit look log

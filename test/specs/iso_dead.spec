@@ -1,4 +1,4 @@
-# Dead letters: whoever redrives or purges one waits for another who does, and finds it gone or takes it. A redrive holds
+# Dead letters: whoever retries or deletes one waits for another who does, and finds it gone or takes it. A retry holds
 # its queue against a drop; what it rolls back is there again.
 # tier: quick
 setup
@@ -21,10 +21,10 @@ teardown { CALL queen_test_reset(); }
 
 session s1
 step begin1		{ BEGIN; }
-step redrive1	{ SELECT queen.redrive('q'); }
-step one1		{ SELECT queen.redrive('q', max_rows => 1); }
-step ids1		{ SELECT queen.redrive('q', dead_ids => ARRAY[3, 1]); }
-step purge1		{ SELECT queen.purge_dead('q'); }
+step redrive1	{ SELECT queen.retry_dead('q', before => 'infinity'); }
+step one1		{ SELECT queen.retry_dead('q', before => 'infinity', max_rows => 1); }
+step some1		{ SELECT queen.retry_dead('q', matching => '$ == 3 || $ == 1'); }
+step purge1		{ SELECT queen.delete_dead('q', before => 'infinity'); }
 step save1		{ SAVEPOINT s; }
 step back1		{ ROLLBACK TO s; }
 step snap1		{ BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM queen.queues; }
@@ -33,9 +33,9 @@ step rollback1	{ ROLLBACK; }
 
 session s2
 step begin2		{ BEGIN; }
-step redrive2	{ SELECT queen.redrive('q'); }
-step ids2		{ SELECT queen.redrive('q', dead_ids => ARRAY[1, 3]); }
-step purge2		{ SELECT queen.purge_dead('q'); }
+step redrive2	{ SELECT queen.retry_dead('q', before => 'infinity'); }
+step some2		{ SELECT queen.retry_dead('q', matching => '$ == 1 || $ == 3'); }
+step purge2		{ SELECT queen.delete_dead('q', before => 'infinity'); }
 step die2		{ SELECT queen.nack(lease, dead => true) FROM queen.pop('q'); }
 step drop2		{ SELECT queen.drop_queue('q'); }
 step empty2		{ SELECT queen.purge_queue('q'); }
@@ -44,14 +44,14 @@ step rollback2	{ ROLLBACK; }
 
 session s3
 step begin3		{ BEGIN; }
-step purge3		{ SELECT queen.purge_dead('q', dead_ids => ARRAY[3]); }
+step purge3		{ SELECT queen.delete_dead('q', containing => '3'); }
 step expire3	{ SELECT queen.configure('q', jsonb_build_object('dead_retention', 0)) IS NULL AS failed; }
 step maintain3	{ CALL queen.maintain(); }
 step rollback3	{ ROLLBACK; }
-step look		{ SELECT (SELECT string_agg(dead_id::text, ' ' ORDER BY dead_id) FROM queen.list_dead('q')) AS dead, (SELECT string_agg(msg_offset || '=' || message, ' ' ORDER BY msg_offset) FROM queen.peek('q')) AS log; }
-step left		{ SELECT (SELECT count(*) FROM queen.list_queues()) AS queues, (SELECT count(*) FROM queen.dead_letters) AS dead; }
+step look		{ SELECT (SELECT string_agg(dead_id::text, ' ' ORDER BY dead_id) FROM queen.search_dead('q')) AS dead, (SELECT string_agg(msg_offset || '=' || message, ' ' ORDER BY msg_offset) FROM queen.peek('q')) AS log; }
+step left		{ SELECT (SELECT count(*) FROM queen.describe_queues()) AS queues, (SELECT count(*) FROM queen.dead_letters) AS dead; }
 
-# two redrives: each letter goes back once
+# two retries: each letter goes back once
 permutation begin1 redrive1 redrive2 commit1 look
 permutation begin1 redrive1 redrive2 rollback1 look
 permutation begin1 one1 redrive2 commit1 look
@@ -63,8 +63,8 @@ permutation begin1 one1 save1 redrive1 back1 redrive2 commit1 look
 permutation snap1 redrive2 redrive1 commit1 look
 permutation snap1 redrive2 die2 redrive1 commit1 look
 permutation snap1 begin2 one1 redrive2 commit1 commit2 look
-# in one order, whatever the ids are in
-permutation begin3 purge3 begin1 ids1 ids2 rollback3 commit1 look
+# in one order, whatever the filter names first
+permutation begin3 purge3 begin1 some1 some2 rollback3 commit1 look
 # against a purge
 permutation begin1 redrive1 purge2 commit1 look
 permutation begin1 redrive1 purge2 rollback1 look

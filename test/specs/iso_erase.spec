@@ -15,11 +15,11 @@ step begin1		{ BEGIN; }
 step cursor1	{ SELECT queen.release(lease) FROM queen.pop('q'); }
 step bury1		{ SELECT queen.nack(lease, dead => true) FROM queen.pop('q'); }
 step retry1		{ SELECT queen.nack(lease, delay => '1 day', error => 'x') FROM queen.pop('q'); }
-step redrive1	{ SELECT queen.redrive('q'); }
+step redrive1	{ SELECT queen.retry_dead('q', before => 'infinity'); }
 step timer1		{ SELECT verdict FROM queen.schedule('new', 'k', '"x"', now() - interval '1 min'); }
 step fire1		{ SELECT queen.fire_timers(); }
 step take1		{ SELECT message FROM queen.dequeue('w'); }
-step reject1	{ SELECT queen.reject(message_id, receipt) FROM queen.dequeue('w'); }
+step reject1	{ SELECT queen.retry(message_id, receipt) FROM queen.dequeue('w'); }
 step hold1		{ SELECT base_offset FROM queen.log_segments WHERE base_offset = 2 FOR UPDATE; }
 step commit1	{ COMMIT; }
 
@@ -31,8 +31,8 @@ step left2		{ SELECT (SELECT count(*) FROM queen.dead_letters) AS dead, (SELECT 
 step pop2		{ SELECT msg_offset, message FROM queen.pop('q', max_messages => 10, auto_ack => true); }
 
 session s3
-setup			{ SET queen.flush_timeout = 1; }
-step redrive3	{ SELECT queen.redrive('q'); }
+setup			{ SET queen.flush_timeout = 1; SET client_min_messages = warning; }
+step redrive3	{ SELECT queen.retry_dead('q', before => 'infinity'); }
 step push3		{ DO $$ BEGIN PERFORM queen.push('q', '"c"'); END $$; }
 step peek3		{ SELECT msg_offset, message FROM queen.peek('q'); }
 step end3		{ SELECT queen.seek_to_end('q', 'default'); }

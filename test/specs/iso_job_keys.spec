@@ -23,8 +23,8 @@ session worker
 step w_begin	{ BEGIN; }
 step take		{ SELECT take(); }
 step requeue	{ SELECT queen.requeue(message_id, receipt) FROM held; }
-step reject		{ SELECT queen.reject(message_id, receipt) FROM held; }
-step ack		{ SELECT queen.acknowledge(message_id, receipt) FROM held; }
+step reject		{ SELECT queen.retry(message_id, receipt) FROM held; }
+step ack		{ SELECT queen.complete(message_id, receipt) FROM held; }
 step w_rollback	{ ROLLBACK; }
 step w_batch	{ SELECT put_all('a', 'm', 'z'); }
 
@@ -41,7 +41,7 @@ step o_batch	{ SELECT put_all('z', 'm', 'a'); }
 step freeze	{ VACUUM FREEZE queen.messages; }
 step rewrite	{ CREATE TEMP TABLE copied AS TABLE queen.messages; TRUNCATE queen.messages; INSERT INTO queen.messages TABLE copied; DROP TABLE copied; }
 step one_attempt	{ SELECT count(queen.configure('q', jsonb_build_object('max_delivery_attempts', 1))); }
-step dead		{ SELECT count(*) FROM queen.list_dead('q'); }
+step dead		{ SELECT count(*) FROM queen.search_dead('q'); }
 step left		{ SELECT count(*) FROM queen.messages; }
 
 # A running job does not start again while a producer of its duplicate is open, neither for the first one nor for the next.

@@ -27,7 +27,7 @@ session worker
 step w_begin	{ BEGIN; }
 step take		{ SELECT take(); }
 step moved		{ SELECT count(*) AS moved FROM queen.messages WHERE receipt IS NOT NULL AND xmax = '0'; }
-step reject		{ SELECT bool_and(queen.reject(message_id, receipt)) FROM held; }
+step reject		{ SELECT bool_and(queen.retry(message_id, receipt)) FROM held; }
 step w_commit	{ COMMIT; }
 step w_rollback	{ ROLLBACK; }
 

@@ -9,7 +9,7 @@ setup
 		$$ SELECT count(*) FROM queen.enqueue_batch('q', to_jsonb(array_fill(1, ARRAY[n])), priority) $$;
 	CREATE FUNCTION take(n int) RETURNS bigint LANGUAGE sql AS $$ SELECT count(*) FROM queen.dequeue('q', n, '1 h') $$;
 	CREATE VIEW counted AS
-		SELECT priority, sum(ready_count) AS ready, sum(in_flight_count) AS in_flight, (SELECT count(*) FROM queen.rollup_drift()) AS wrong
+		SELECT priority, sum(ready_count) AS ready, sum(in_flight_count) AS in_flight, (SELECT count(*) FROM queen_internal.rollup_drift()) AS wrong
 		FROM queen.queue_priority_state_shard GROUP BY priority ORDER BY priority;
 }
 teardown { DROP VIEW counted; DROP FUNCTION put, take; CALL queen_test_reset(); }
@@ -46,7 +46,7 @@ step other2	{ SELECT queen.rollup_rebuild('r'); }
 step all2	{ SELECT queen.rollup_rebuild(); }
 step truncate2	{ TRUNCATE queen.messages; }
 step collect2	{ SELECT queen.collect() IS NOT NULL AS collected; }
-step drift2	{ SELECT count(*) AS wrong FROM queen.rollup_drift(); }
+step drift2	{ SELECT count(*) AS wrong FROM queen_internal.rollup_drift(); }
 # not launched before the step before it has ended
 step done2	{ }
 step commit2	{ COMMIT; }

@@ -21,7 +21,7 @@ step rollback1	{ ROLLBACK; }
 
 session s2
 step skip2		{ SELECT queen.skip('q', 'default', 'a'); }
-step dead2		{ SELECT message FROM queen.list_dead('q'); }
+step dead2		{ SELECT message FROM queen.search_dead('q'); }
 step x2			{ CALL queen.erase('q', containing => '"x"'); }
 step y2			{ CALL queen.erase('q', containing => '"y"'); }
 step both2		{ CALL queen.erase('q', matching => '$ == "a" || $ == "z"'); }

@@ -28,10 +28,10 @@ session worker
 step w_begin	{ BEGIN; }
 step take		{ SELECT take(); }
 step heartbeat	{ SELECT queen.change_visibility(message_id, receipt, '1 h') IS NOT NULL AS goes_on FROM held; }
-step reject		{ SELECT queen.reject(message_id, receipt) FROM held; }
+step reject		{ SELECT queen.retry(message_id, receipt) FROM held; }
 step retry_later	{ SELECT queen.retry(message_id, receipt, '30 days') FROM held; }
 step fail		{ SELECT queen.fail(message_id, receipt, 'no') FROM held; }
-step ack		{ SELECT queen.acknowledge(message_id, receipt) FROM held; }
+step ack		{ SELECT queen.complete(message_id, receipt) FROM held; }
 step next_run	{ SELECT count(queen.enqueue('q', '2', dedup_key => 'k')); }
 step fire		{ UPDATE queen.log_timers SET deliver_at = now(); SELECT queen.fire_timers(); }
 step w_commit	{ COMMIT; }
@@ -56,7 +56,6 @@ step o_cancel	{ SELECT queen.cancel_job('q', id) FROM job; }
 step o_run		{ SELECT queen.run_job('q', id) FROM job; }
 step duplicate	{ SELECT queen.enqueue('q', '2', dedup_key => 'k') = id AS dropped FROM job; }
 step retry_dead	{ SELECT queen.retry_dead('q', 'no'); }
-step redrive	{ SELECT queen.redrive('q'); }
 step purge		{ SELECT queen.purge_queue('q'); }
 step maintain	{ CALL queen.maintain(); }
 step rest		{ SELECT rest(); }
@@ -75,7 +74,7 @@ permutation take w_begin fail begin impatient(*) rollback cancel w_commit rest
 # A job that is failed or put off before the commit is ended by the cleanup, and not retried.
 permutation take begin cancel fail commit maintain rest
 permutation take begin cancel fail commit run retry_dead rest
-permutation take begin cancel fail redrive commit rest
+permutation take begin cancel fail retry_dead commit rest
 permutation take begin cancel retry_later commit maintain rest
 # They wait for that commit without the dead letter, which the cancellation may yet want.
 permutation take begin cancel fail o_run cancel commit rest

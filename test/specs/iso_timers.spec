@@ -31,8 +31,8 @@ step new1		{ SELECT s.verdict FROM queen.schedule('q', 'new', '"s1"', delay => '
 step cancelnew1	{ SELECT queen.cancel('q', 'new'); }
 step push1		{ SELECT queen.push('q', '"pushed"', partition => 'a') IS NOT NULL AS pushed; }
 step create1	{ SELECT queen.create_queue('none'); }
-step purge1		{ SELECT queen.purge_dead('none'); }
-step redrive1	{ SELECT queen.redrive('none'); }
+step purge1		{ SELECT queen.delete_dead('none', before => 'infinity'); }
+step redrive1	{ SELECT queen.retry_dead('none', before => 'infinity'); }
 step drop1		{ SELECT queen.drop_queue('q'); }
 step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
@@ -44,14 +44,14 @@ step cancelnew2	{ SELECT queen.cancel('q', 'new'); }
 step cancel2	{ SELECT queen.cancel('q', 'due'); }
 step prefix2	{ SELECT queen.cancel_prefix('q', 'due'); }
 step create2	{ SELECT queen.create_queue('none'); }
-step dead2		{ SELECT timer_key FROM queen.list_dead('none'); }
-step redrive2	{ SELECT queen.redrive('none'); }
+step dead2		{ SELECT timer_key FROM queen.search_dead('none'); }
+step redrive2	{ SELECT queen.retry_dead('none', before => 'infinity'); }
 step dropnone2	{ SELECT queen.drop_queue('none'); }
 step drop2		{ SELECT queen.drop_queue('q'); }
 step look		{ SELECT timer_key, message FROM queen.log_timers ORDER BY timer_key; }
 step none		{ SELECT partition, message FROM unnest(ARRAY['Default', 'a']) p, queen.peek('none', p); }
 step log		{ SELECT partition, message FROM unnest(ARRAY['Default', 'a']) p, queen.peek('q', p); }
-step queues		{ SELECT queue FROM queen.list_queues() ORDER BY 1; }
+step queues		{ SELECT queue FROM queen.describe_queues() ORDER BY 1; }
 
 # the fire has it: too late, at once; whatever becomes of the fire then
 permutation firebegin cancel1 move1 keep1 prefix1 firecommit look log

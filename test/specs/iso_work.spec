@@ -17,7 +17,7 @@ setup
 	END $$;
 	CREATE FUNCTION put(message text, priority text DEFAULT 'medium', ttl interval DEFAULT NULL) RETURNS bigint LANGUAGE sql AS
 		$$ SELECT count(queen.enqueue('q', to_jsonb(message), priority, ttl)) $$;
-	CREATE FUNCTION ack(whose text) RETURNS boolean LANGUAGE sql AS $$ SELECT queen.acknowledge(message_id, receipt) FROM held WHERE who = whose $$;
+	CREATE FUNCTION ack(whose text) RETURNS boolean LANGUAGE sql AS $$ SELECT queen.complete(message_id, receipt) FROM held WHERE who = whose $$;
 	-- Take a message that is about to expire, with more time if it has expired first. Then wait for advisory lock 1.
 	CREATE PROCEDURE take_expiring(commits boolean) LANGUAGE plpgsql AS $$
 	DECLARE ttl interval := '1 s';
@@ -43,7 +43,7 @@ step put1	{ SELECT put('early'); }
 step take1	{ SELECT take('s1'); }
 step take1s	{ SELECT take('s1', '1 s'); }
 step ack1	{ SELECT ack('s1'); }
-step reject1	{ SELECT queen.reject(message_id, receipt) FROM held WHERE who = 's1'; }
+step reject1	{ SELECT queen.retry(message_id, receipt) FROM held WHERE who = 's1'; }
 step keep1	{ CALL take_expiring(true); }
 step undo1	{ CALL take_expiring(false); }
 step tell1	{ DO $$ BEGIN RAISE NOTICE 'both have begun'; END $$; }
@@ -55,7 +55,7 @@ step put2	{ SELECT put('later'); }
 step puth	{ SELECT put('high', 'high'), put('low', 'low'), put('high too', 'high'); }
 step take2	{ SELECT take('s2'); }
 step take2all	{ SELECT take('s2', n => 10); }
-step twice2	{ SELECT queen.acknowledge_batch(ARRAY[message_id, message_id], ARRAY[receipt, receipt]) FROM held WHERE who = 's1'; }
+step twice2	{ SELECT queen.complete_batch(ARRAY[message_id, message_id], ARRAY[receipt, receipt]) FROM held WHERE who = 's1'; }
 step ack2	{ SELECT ack('s2'); }
 step over2	{ SELECT queen.change_visibility(message_id, receipt, '0') IS NOT NULL AS over FROM held WHERE who = 's2'; }
 step lapse2	{ SELECT pg_sleep_until(visible_at + interval '1 ms') FROM queen.messages; }
@@ -82,7 +82,7 @@ step clean	{ CALL queen.maintain(); }
 step drop	{ SELECT queen.drop_queue('q'); }
 step purge	{ SELECT queen.purge_queue('q'); }
 step rows	{ SELECT count(*) FROM queen.messages; }
-step dead	{ SELECT message, attempts FROM queen.list_dead('q'); }
+step dead	{ SELECT message, attempts FROM queen.search_dead('q'); }
 step short	{ SET queen.flush_timeout = '500 ms'; }
 step reset	{ RESET queen.flush_timeout; }
 step verify	{ SELECT item, problem FROM queen.verify(); }

@@ -51,8 +51,8 @@ SELECT count(queen.ack(lease)) FROM (SELECT DISTINCT lease FROM queen.pop('log',
 SELECT count(queen.nack(lease, dead => true)) FROM (SELECT DISTINCT lease FROM queen.pop('log', max_messages => 1)) p;
 SELECT count(*) FROM queen.pop('log', 'other', max_messages => 100, max_partitions => 10, auto_ack => true);
 SELECT count(queen.enqueue('work', to_jsonb(n))) FROM generate_series(7, 200) n;
-SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('work', 5, '1 h');
-SELECT count(queen.reject(message_id, receipt, 'no')) FROM queen.dequeue('work', 5, '1 h');
+SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('work', 5, '1 h');
+SELECT count(queen.retry(message_id, receipt, error => 'no')) FROM queen.dequeue('work', 5, '1 h');
 SELECT count(queen.schedule('log', 't' || n, '1', delay => '0')) FROM generate_series(1, 3) n;
 SELECT queen.fire_timers();
 SELECT count(queen.configure('work', '{"keep_finished": "1 h"}')), count(queen.declare_cron('work', 'rule', '@yearly', '1', options => '{"priority": "low"}'));
@@ -68,7 +68,7 @@ SELECT count(queen.push('log', '22', 'never'));
 ROLLBACK TO a;
 COMMIT;
 SELECT * FROM tool.differences();
-SELECT queen.redrive('log') > 0 AS redriven, queen.unsubscribe('log', 'other'), queen.drop_queue('work');
+SELECT queen.retry_dead('log', before => 'infinity') > 0 AS redriven, queen.unsubscribe('log', 'other'), queen.drop_queue('work');
 CALL queen.maintain();
 SELECT * FROM tool.differences();
 SELECT * FROM queen.verify() WHERE item <> 'table';
@@ -92,12 +92,12 @@ SELECT queen.nack(lease) FROM queen.pop('q');
 SELECT count(*) FROM queen.pop('q');
 SELECT queen.create_queue('jobs', kind => 'work', options => '{"max_delivery_attempts": 1}');
 SELECT count(queen.enqueue('jobs', '1'));
-SELECT queen.reject(message_id, receipt, 'no') FROM queen.dequeue('jobs', 1, '1 h');
+SELECT queen.retry(message_id, receipt, error => 'no') FROM queen.dequeue('jobs', 1, '1 h');
 SELECT count(*) FROM queen.dequeue('jobs');
 SELECT what, queue FROM heard LEFT JOIN queen.dead_letters USING (dead_id) ORDER BY id;
 SELECT message FROM queen.pop('alerts', max_messages => 10, auto_ack => true);
 TRUNCATE heard;
-SELECT queen.purge_dead('jobs'), queen.redrive('q', max_rows => 1);
+SELECT queen.delete_dead('jobs', before => 'infinity'), queen.retry_dead('q', before => 'infinity', max_rows => 1);
 SELECT what FROM heard ORDER BY id;
 DROP TRIGGER hear ON queen.dead_letters;
 
@@ -109,13 +109,13 @@ SELECT count(queen.push('letters', to_jsonb(n))) FROM generate_series(1, 3) n;
 SELECT queen.nack(lease, dead => true) FROM queen.pop('letters');
 SELECT queen.nack(lease, dead => true) FROM queen.pop('letters');
 SELECT queen.nack(lease, dead => true) FROM queen.pop('letters');
-SELECT queen.purge_dead('q');
+SELECT queen.delete_dead('q', before => 'infinity');
 INSERT INTO ticket SELECT min(dead_id) FROM queen.dead_letters;
 INSERT INTO note SELECT dead_id FROM queen.dead_letters;
 INSERT INTO link SELECT dead_id FROM queen.dead_letters;
 SELECT count(*) FROM queen.dead_letters;
-SELECT queen.purge_dead('letters');
-SELECT queen.redrive('letters');
+SELECT queen.delete_dead('letters', before => 'infinity');
+SELECT queen.retry_dead('letters', before => 'infinity');
 -- who cleans up leaves what is referred to, and goes on
 SELECT queen.configure('letters', '{"dead_retention": "1 ms"}') IS NOT NULL AS configured;
 SELECT pg_sleep(0.01);
@@ -125,7 +125,7 @@ SET client_min_messages = error;
 SELECT (SELECT count(*) FROM queen.dead_letters) AS letters, (SELECT count(*) FROM ticket) AS tickets, (SELECT count(*) FROM note) AS notes,
 	(SELECT count(dead_id) FROM link) AS links;
 DELETE FROM ticket;
-SELECT queen.purge_dead('letters');
+SELECT queen.delete_dead('letters', before => 'infinity');
 SELECT (SELECT count(*) FROM queen.dead_letters) AS letters, (SELECT count(*) FROM note) AS notes, (SELECT count(dead_id) FROM link) AS links;
 DROP TABLE ticket, note, link;
 
@@ -135,9 +135,9 @@ CREATE TABLE progress (message_id uuid REFERENCES queen.messages ON DELETE CASCA
 INSERT INTO claim SELECT queen.enqueue('referred', '1');
 INSERT INTO progress TABLE claim;
 SELECT message_id, receipt FROM queen.dequeue('referred', 1, '1 h') \gset
-SELECT queen.acknowledge(:'message_id', :'receipt');
+SELECT queen.complete(:'message_id', :'receipt');
 DELETE FROM claim;
-SELECT queen.acknowledge(:'message_id', :'receipt');
+SELECT queen.complete(:'message_id', :'receipt');
 SELECT count(*) FROM progress;
 DROP TABLE claim, progress;
 
@@ -204,9 +204,9 @@ ALTER TABLE queen.messages DISABLE RULE tell;
 SELECT message_id, receipt FROM queen.dequeue('strict', 1, '1 h') \gset
 CREATE OR REPLACE RULE tell AS ON DELETE TO queen.messages DO ALSO NOTIFY changed;
 ALTER TABLE queen.messages ENABLE RULE tell;
-SELECT queen.acknowledge(:'message_id', :'receipt');
+SELECT queen.complete(:'message_id', :'receipt');
 CREATE OR REPLACE RULE tell AS ON INSERT TO queen.messages DO ALSO NOTIFY changed;
-SELECT queen.acknowledge(:'message_id', :'receipt');
+SELECT queen.complete(:'message_id', :'receipt');
 SELECT count(queen.enqueue('strict', '5'));
 DROP RULE tell ON queen.messages;
 

@@ -12,7 +12,7 @@ DROP EXTENSION queen CASCADE;
 CREATE EXTENSION queen;
 SELECT count(queen.push('new', '2'));
 COMMIT;
-SELECT queue, partitions FROM queen.list_queues();
+SELECT queue, (SELECT count(*) FROM queen.list_partitions(queue)) AS partitions FROM queen.describe_queues();
 BEGIN;
 SET LOCAL client_min_messages = warning;
 SELECT count(queen.push('new', '3'));
@@ -23,7 +23,7 @@ SELECT count(queen.push('void', '4'));
 ROLLBACK TO a;
 SELECT count(queen.push('new', '5'));
 COMMIT;
-SELECT queue, partitions FROM queen.list_queues();
+SELECT queue, (SELECT count(*) FROM queen.list_partitions(queue)) AS partitions FROM queen.describe_queues();
 SELECT message FROM queen.peek('new');
 
 -- What a DBA adds to the tables: columns stay null, indexes are kept up and not used.
@@ -75,7 +75,7 @@ BEGIN;
 ALTER TABLE queen.log_timer_rules DROP CONSTRAINT log_timer_rules_pkey;
 SELECT queen.unschedule_cron('timer', 'k');
 ROLLBACK;
-SELECT s.verdict, queen.unschedule_cron('timer', 'k') FROM queen.schedule_cron('timer', 'k', '@hourly', '1') s;
+SELECT s.verdict, queen.unschedule_cron('timer', 'k') FROM queen.declare_cron('timer', 'k', '@hourly', '1') s;
 SELECT queen.drop_queue('timer');
 SELECT count(queen.push('new', to_jsonb(n))) FROM generate_series(6, 7) n;
 SELECT count(queen.push('added', '1', 'p'));
@@ -152,9 +152,9 @@ ALTER DEFAULT PRIVILEGES GRANT ALL ON ROUTINES TO regress_schema_owner;
 ALTER DEFAULT PRIVILEGES GRANT ALL ON TYPES TO regress_schema_owner;
 ALTER DEFAULT PRIVILEGES GRANT USAGE ON SCHEMAS TO regress_schema_owner;
 CREATE EXTENSION queen;
-SELECT nspname, a.grantee::regrole, a.privilege_type FROM pg_namespace, aclexplode(nspacl) a WHERE nspname = 'queen' AND a.grantee NOT IN (nspowner, 'pg_monitor'::regrole);
+SELECT nspname, a.grantee::regrole, a.privilege_type FROM pg_namespace, aclexplode(nspacl) a WHERE nspname IN ('queen', 'queen_internal') AND a.grantee NOT IN (nspowner, 'pg_monitor'::regrole);
 SELECT c.oid::regclass, a.grantee::regrole, a.privilege_type FROM pg_class c, aclexplode(relacl) a WHERE relnamespace = 'queen'::regnamespace AND a.grantee NOT IN (relowner, 'pg_monitor'::regrole) ORDER BY relname;
-SELECT p.oid::regprocedure, a.grantee FROM pg_proc p, aclexplode(proacl) a WHERE pronamespace = 'queen'::regnamespace AND a.grantee NOT IN (proowner, 'pg_monitor'::regrole) ORDER BY proname;
+SELECT p.oid::regprocedure, a.grantee FROM pg_proc p, aclexplode(proacl) a WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace) AND a.grantee NOT IN (proowner, 'pg_monitor'::regrole) ORDER BY proname;
 SELECT t.oid::regtype, a FROM pg_type t, aclexplode(typacl) a WHERE t.oid = 'queen.message'::regtype AND a.grantee <> typowner;
 -- Even so a dump is made without a warning of rights that it cannot carry: none is recorded on a table's row type.
 SELECT t.oid::regtype FROM pg_init_privs i JOIN pg_type t ON t.oid = objoid AND classoid = 'pg_type'::regclass WHERE i.objoid NOT IN ('queen.message'::regtype, 'queen.message_batch'::regtype, 'queen.delivery'::regtype, 'queen.job'::regtype, 'queen.queue_grant'::regtype, 'queen.own_statistics'::regtype, 'queen.reader'::regtype);

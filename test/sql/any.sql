@@ -58,10 +58,10 @@ SELECT queue, ends_in(visible_until, n * interval '1 h') FROM queen.dequeue_any(
 
 -- A last attempt is alone in its call. A call that has taken from another queue skips it.
 SELECT queen.create_queue('any_last', 'work', '{"max_delivery_attempts": 2, "retry_delay": 0}'), put('last', 1, 2), put('a', 40, 49);
-SELECT queen.reject(message_id, receipt) FROM queen.dequeue('any_last', 2);
+SELECT queen.retry(message_id, receipt) FROM queen.dequeue('any_last', 2);
 SELECT take_any('last a', 5, true) AS first;
 SELECT queen.purge_queue('any_last'), queen.purge_queue('any_a'), put('a', 50, 50), put('last', 3, 3);
-SELECT queen.reject(message_id, receipt) FROM queen.dequeue('any_last');
+SELECT queen.retry(message_id, receipt) FROM queen.dequeue('any_last');
 SELECT take_any('a last', 5, true) AS skipped, take_any('a last', 5, true) AS later;
 
 -- Completions come first. Each invalid receipt gives a row, and the call does not sleep.
@@ -74,7 +74,7 @@ FROM queen.dequeue_any('{any_done}', 1, '1 h', message_ids => :'ids', receipts =
 SELECT d.message, f.result FROM delivered d JOIN queen.finished_jobs f USING (message_id) ORDER BY 1;
 SELECT count(*) FROM queen.dequeue_any('{}', wait => '1 h', message_ids => (SELECT array_agg(message_id) FROM delivered WHERE message = '2'),
 	receipts => (SELECT array_agg(receipt) FROM delivered WHERE message = '2'));
-SELECT sum(in_flight) FROM queen.count_messages('any_done');
+SELECT count FROM queen.count_jobs('any_done', 'running');
 SELECT count(*) FROM queen.dequeue_any('{any_done}', wait => '10 ms', message_ids => '{}', receipts => '{}');
 
 -- wait_any returns all that are ready, of both kinds, and takes nothing.
@@ -125,4 +125,4 @@ CALL queen.wait_any('{any_a}', timeout => '0');
 SELECT take_any('a b');
 
 SELECT queen.configure('any_a', '{"notify": true}') -> 'notify' AS notify;
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE starts_with(queue, 'any_');
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE starts_with(queue, 'any_');

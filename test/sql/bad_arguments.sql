@@ -49,9 +49,6 @@ INSERT INTO calls VALUES
 	(28, 'revoke_producer', ARRAY['''pg_monitor'''], '{role}'),
 	(29, 'revoke_consumer', ARRAY['''pg_monitor'''], '{role}'),
 	(30, 'revoke_admin', ARRAY['''pg_monitor'''], '{role}'),
-	(31, 'list_dead', ARRAY['''bad''', '''default''', '0', '1'], '{queue,consumer_group,after_id,max_rows}'),
-	(32, 'purge_dead', ARRAY['''bad''', '''default''', '''{1}''', 'now()'], '{queue,consumer_group,dead_ids,before}'),
-	(33, 'redrive', ARRAY['''bad''', '''default''', '''{1}''', '1', 'false'], '{queue,consumer_group,dead_ids,max_rows,to_group_only}'),
 	(34, 'find', ARRAY['''bad''', '''01a22a47-f93b-72a8-9510-e48d22f938ee''', '''p'''], '{queue,message_id,partition}'),
 	(35, 'verify', ARRAY['false'], '{repair}'),
 	(36, 'verify_segments', ARRAY['false'], '{repair}'),
@@ -67,22 +64,15 @@ INSERT INTO calls VALUES
 	(45, 'next_timer', ARRAY['''bad'''], '{queue}'),
 	(46, 'fire_timers', ARRAY['1'], '{max_rows}'),
 	(47, 'notify_channel', ARRAY['''bad'''], '{queue}'),
-	(48, 'schedule_cron', ARRAY['''bad''', '''k''', '''@hourly''', '''1''', '''UTC''', '''skip''', '''p''', '''{}'''],
-		'{queue,timer_key,cron,message,timezone,misfire,partition,headers}'),
 	(49, 'unschedule_cron', ARRAY['''bad''', '''k'''], '{queue,timer_key}'),
-	(50, 'list_crons', ARRAY['''bad''', '''a''', '1'], '{queue,after_key,max_rows}'),
 	(51, 'verify_mend_rule', ARRAY['''00000000-0000-0000-0000-000000000000''', '''bad''', '''k'''], '{tenant,queue,timer_key}'),
 	(52, 'enqueue', ARRAY['''bad work''', '''1''', '''high''', '''1 s''', '''{}'''], '{queue,message,priority,ttl,headers}'),
 	(53, 'enqueue_batch', ARRAY['''bad work''', '''[1]''', '''low''', '''1 s'''], '{queue,messages,priority,ttl}'),
 	(54, 'dequeue', ARRAY['''bad work''', '1', '''1 s''', '''0'''], '{queue,max_messages,visibility,wait}'),
-	(55, 'acknowledge', ARRAY['''01a22a47-f93b-72a8-9510-e48d22f938ee''', '''01a22a47-f93b-42a8-9510-e48d22f938ee'''], '{message_id,receipt}'),
-	(56, 'acknowledge_batch', ARRAY['''{01a22a47-f93b-72a8-9510-e48d22f938ee}''', '''{01a22a47-f93b-42a8-9510-e48d22f938ee}'''], '{message_ids,receipts}'),
 	(155, 'requeue', ARRAY['''01a22a47-f93b-72a8-9510-e48d22f938ee''', '''01a22a47-f93b-42a8-9510-e48d22f938ee'''], '{message_id,receipt}'),
 	(156, 'requeue_batch', ARRAY['''{01a22a47-f93b-72a8-9510-e48d22f938ee}''', '''{01a22a47-f93b-42a8-9510-e48d22f938ee}'''], '{message_ids,receipts}'),
 	(57, 'change_visibility', ARRAY['''01a22a47-f93b-72a8-9510-e48d22f938ee''', '''01a22a47-f93b-42a8-9510-e48d22f938ee''', '''1 s'''],
 		'{message_id,receipt,visibility}'),
-	(58, 'reject', ARRAY['''01a22a47-f93b-72a8-9510-e48d22f938ee''', '''01a22a47-f93b-42a8-9510-e48d22f938ee''', '''e'''], '{message_id,receipt,error}'),
-	(59, 'count_messages', ARRAY['''bad work'''], '{queue}'),
 	(60, 'rollup_rebuild', ARRAY['''bad work'''], '{queue}'),
 	(61, 'rollup_mend', ARRAY['0'], '{log_id}'),
 	(62, 'rollup_mend_row', ARRAY['0', '1', '0'], '{log_id,priority,shard}'),
@@ -196,11 +186,16 @@ INSERT INTO calls VALUES
 	(240, 'export_queue', ARRAY['''bad'''], '{queue}'),
 	(241, 'import_queue', ARRAY['''bad''', '''''', 'false', 'false'], '{queue,lines,append,new_ids}');
 SET client_min_messages = error;
+CREATE TABLE functions AS SELECT oid, proname, pronamespace, prokind, pronargs, proargnames, proargtypes FROM pg_proc
+WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace);
 -- No function is forgotten here.
-SELECT oid::regprocedure FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'
+SELECT oid::regprocedure FROM functions WHERE proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'
 	AND proname NOT IN (SELECT function FROM calls) AND proname NOT IN ('name_rights', 'held_grants', 'store_grants', 'change_statistics_right');
+CREATE FUNCTION qualified(function text) RETURNS text LANGUAGE sql AS $$
+	SELECT DISTINCT format('%s.%s', pronamespace::regnamespace, proname) FROM functions WHERE proname = function
+$$;
 CREATE FUNCTION with_null(call calls, at int) RETURNS text LANGUAGE sql AS $$
-	SELECT format('SELECT queen.%s(%s)', (call).function, string_agg(CASE WHEN i = at THEN 'NULL' ELSE a END, ', ' ORDER BY i))
+	SELECT format('SELECT %s(%s)', qualified((call).function), string_agg(CASE WHEN i = at THEN 'NULL' ELSE a END, ', ' ORDER BY i))
 	FROM unnest((call).arguments) WITH ORDINALITY u(a, i)
 $$;
 CREATE FUNCTION rolled_back(statement text) RETURNS SETOF text LANGUAGE plpgsql AS $$
@@ -217,13 +212,10 @@ BEGIN
 END
 $$;
 SELECT function, names[i] AS is_null, rolled_back(with_null(c, i)) AS answer FROM calls c, generate_subscripts(arguments, 1) i ORDER BY n, i, function;
-SELECT function, rolled_back(format('SELECT queen.%s(%s)', function, array_to_string(array_fill('NULL'::text, ARRAY[cardinality(arguments)]), ', '))) AS all_null FROM calls ORDER BY n, function;
+SELECT function, rolled_back(format('SELECT %s(%s)', qualified(function), array_to_string(array_fill('NULL'::text, ARRAY[cardinality(arguments)]), ', '))) AS all_null FROM calls ORDER BY n, function;
 SELECT attempts(
 	'SELECT queen.ack_all(ARRAY[NULL]::uuid[])',
 	'SELECT queen.ack_all(ARRAY[lease(), NULL])',
-	$$SELECT queen.purge_dead('bad', dead_ids => '{1,NULL}')$$,
-	$$SELECT queen.redrive('bad', dead_ids => '{NULL}')$$,
-	$$SELECT queen.redrive('bad', dead_ids => '{{1,2},{3,NULL}}')$$,
 	$$SELECT queen.complete_batch(ARRAY[job(), NULL], ARRAY[receipt(), receipt()])$$,
 	$$SELECT queen.complete_batch(ARRAY[job()], '{NULL}')$$,
 	$$SELECT queen.complete_batch(ARRAY[job()], ARRAY[receipt()], '{1, 2}')$$,
@@ -250,9 +242,9 @@ INSERT INTO extremes VALUES
 	('uuid[]', ARRAY['{}', format('{{%1$s}, {%1$s}}', job())]),
 	('jsonb[]', ARRAY['{}', '{{1}, {2}}', '{NULL}']);
 SELECT c.function, c.names[i], left(literal, 30), answer
-FROM (SELECT c.*, i, literal FROM calls c JOIN pg_proc p ON p.proname = c.function AND p.pronamespace = 'queen'::regnamespace,
+FROM (SELECT c.*, i, literal FROM calls c JOIN functions p ON p.proname = c.function,
 		generate_subscripts(c.arguments, 1) i, extremes e, unnest(e.literals) literal WHERE c.n >= 200 AND e.type = p.proargtypes[i - 1] OFFSET 0) c,
-	rolled_back(format('SELECT queen.%s(%s)', c.function, array_to_string(c.arguments[:i - 1] || quote_literal(literal) || c.arguments[i + 1:], ', '))) answer
+	rolled_back(format('SELECT %s(%s)', qualified(c.function), array_to_string(c.arguments[:i - 1] || quote_literal(literal) || c.arguments[i + 1:], ', '))) answer
 WHERE answer !~ '^(ok|22|42622|42704|42809|54000|QN001)' ORDER BY c.n, i, literal, function;
 RESET client_min_messages;
 
@@ -267,7 +259,7 @@ SELECT attempts(
 	$$SELECT queen.grant_producer('pg_monitor, PUBLIC')$$,
 	$$SELECT queen.grant_producer('pg_monitor WITH GRANT OPTION')$$,
 	$$SELECT queen.revoke_producer(repeat('x', 100))$$,
-	$$SELECT queen.change_rights('pg_monitor', 'owner', true)$$);
+	$$SELECT queen_internal.change_rights('pg_monitor', 'owner', true)$$);
 
 -- Names: empty, too long, with control characters, for each kind of name.
 CREATE FUNCTION named(what text, name text) RETURNS text LANGUAGE sql AS $$
@@ -298,12 +290,12 @@ CREATE FUNCTION named(what text, name text) RETURNS text LANGUAGE sql AS $$
 		WHEN 'queue of list_groups' THEN format('SELECT queen.list_groups(%L)', name)
 		WHEN 'queue of lag' THEN format('SELECT queen.lag(%L, ''default'')', name)
 		WHEN 'group of lag' THEN format('SELECT queen.lag(''bad'', %L)', name)
-		WHEN 'queue of list_dead' THEN format('SELECT queen.list_dead(%L)', name)
-		WHEN 'group of list_dead' THEN format('SELECT queen.list_dead(''bad'', %L)', name)
-		WHEN 'queue of purge_dead' THEN format('SELECT queen.purge_dead(%L)', name)
-		WHEN 'group of purge_dead' THEN format('SELECT queen.purge_dead(''bad'', %L)', name)
-		WHEN 'queue of redrive' THEN format('SELECT queen.redrive(%L)', name)
-		WHEN 'group of redrive' THEN format('SELECT queen.redrive(''bad'', %L)', name)
+		WHEN 'queue of search_dead' THEN format('SELECT queen.search_dead(%L)', name)
+		WHEN 'group of search_dead' THEN format('SELECT queen.search_dead(''bad'', consumer_group => %L)', name)
+		WHEN 'queue of delete_dead' THEN format('SELECT queen.delete_dead(%L, before => ''infinity'')', name)
+		WHEN 'group of delete_dead' THEN format('SELECT queen.delete_dead(''bad'', consumer_group => %L)', name)
+		WHEN 'queue of retry_dead' THEN format('SELECT queen.retry_dead(%L, before => ''infinity'')', name)
+		WHEN 'group of retry_dead' THEN format('SELECT queen.retry_dead(''bad'', consumer_group => %L)', name)
 		WHEN 'queue of find' THEN format('SELECT queen.find(%L, ''01a22a47-f93b-72a8-9510-e48d22f938ee'')', name)
 		WHEN 'partition of find' THEN format('SELECT queen.find(''bad'', ''01a22a47-f93b-72a8-9510-e48d22f938ee'', %L)', name)
 	END
@@ -311,8 +303,8 @@ $$;
 CREATE TABLE whats AS SELECT * FROM unnest(ARRAY['queue', 'partition', 'consumer_group', 'partition of pop', 'partition of peek', 'queue of create_queue', 'queue of configure',
 	'queue of pop', 'queue of peek', 'queue of push_batch', 'queue of push_bytes', 'queue of subscribe', 'group of subscribe', 'queue of unsubscribe',
 	'group of unsubscribe', 'queue of seek', 'group of seek', 'partition of seek', 'partition of seek_to_time', 'partition of seek_to_end', 'queue of pause',
-	'group of pause', 'group of resume', 'queue of list_groups', 'queue of lag', 'group of lag', 'queue of list_dead', 'group of list_dead',
-	'queue of purge_dead', 'group of purge_dead', 'queue of redrive', 'group of redrive', 'queue of find', 'partition of find']) WITH ORDINALITY u(what, n);
+	'group of pause', 'group of resume', 'queue of list_groups', 'queue of lag', 'group of lag', 'queue of search_dead', 'group of search_dead',
+	'queue of delete_dead', 'group of delete_dead', 'queue of retry_dead', 'group of retry_dead', 'queue of find', 'partition of find']) WITH ORDINALITY u(what, n);
 SELECT what, attempt(named(what, '')) AS answer FROM whats ORDER BY n;
 SELECT what, attempt(named(what, repeat('x', 256))) AS answer FROM whats ORDER BY n;
 SELECT what, attempt(named(what, E'tab\there')) AS answer FROM whats ORDER BY n;
@@ -344,11 +336,10 @@ SELECT attempts(
 	$$SELECT queen.peek('bad', max_messages => 100001)$$,
 	$$SELECT queen.peek('bad', from_offset => -1)$$,
 	$$SELECT queen.peek('bad', from_offset => -9223372036854775808)$$,
-	$$SELECT queen.list_dead('bad', max_rows => 0)$$,
-	$$SELECT queen.list_dead('bad', max_rows => 100001)$$,
-	$$SELECT queen.redrive('bad', max_rows => 0)$$,
-	$$SELECT queen.redrive('bad', max_rows => -1)$$,
-	$$SELECT queen.redrive('bad', max_rows => 100001)$$,
+	$$SELECT queen.search_dead('bad', max_rows => 0)$$,
+	$$SELECT queen.search_dead('bad', max_rows => 100001)$$,
+	$$SELECT queen.retry_dead('bad', before => 'infinity', max_rows => 0)$$,
+	$$SELECT queen.retry_dead('bad', before => 'infinity', max_rows => -1)$$,
 	$$SELECT queen.seek('bad', 'default', -1)$$,
 	$$SELECT queen.seek('bad', 'default', -9223372036854775808)$$);
 
@@ -385,9 +376,9 @@ SELECT attempts(
 	$$SELECT queen.list_groups('bad unknown')$$,
 	$$SELECT queen.lag('bad unknown', 'default')$$,
 	$$SELECT queen.lag('bad', 'unknown')$$,
-	$$SELECT queen.list_dead('bad unknown')$$,
-	$$SELECT queen.purge_dead('bad unknown')$$,
-	$$SELECT queen.redrive('bad unknown')$$,
+	$$SELECT queen.search_dead('bad unknown')$$,
+	$$SELECT queen.delete_dead('bad unknown', before => 'infinity')$$,
+	$$SELECT queen.retry_dead('bad unknown', before => 'infinity')$$,
 	$$SELECT queen.find('bad unknown', '01a22a47-f93b-72a8-9510-e48d22f938ee')$$);
 SELECT queen.unsubscribe('bad', 'unknown');
 
@@ -456,6 +447,6 @@ SELECT attempts(
 
 -- Nothing of all that left anything, and the lease still holds.
 SELECT stored('bad');
-SELECT queue, partitions FROM queen.list_queues() WHERE queue LIKE 'bad%';
+SELECT queue, partition_count(queue) AS partitions FROM queen.describe_queues() WHERE queue LIKE 'bad%';
 SELECT queen.ack(lease());
 SELECT queen.complete(job(), receipt());

@@ -46,28 +46,28 @@ SELECT attempts(
 	$$SELECT queen.seek_to_end('context', 'default')$$,
 	$$SELECT queen.pause('context')$$,
 	$$SELECT queen.resume('context')$$,
-	$$SELECT queen.purge_dead('context')$$,
-	$$SELECT queen.redrive('context')$$,
+	$$SELECT queen.delete_dead('context', before => 'infinity')$$,
+	$$SELECT queen.retry_dead('context', before => 'infinity')$$,
 	$$SELECT queen.verify(true)$$,
 	$$SELECT queen.push('context', '1', delay => '1 s')$$,
 	$$SELECT queen.schedule('context', 'k', '1', delay => '1 s')$$,
 	$$SELECT queen.cancel('context', 'k')$$,
 	$$SELECT queen.cancel_prefix('context', 'k')$$,
-	$$SELECT queen.schedule_cron('context', 'k', '@hourly', '1')$$,
+	$$SELECT queen.declare_cron('context', 'k', '@hourly', '1')$$,
 	$$SELECT queen.unschedule_cron('context', 'k')$$,
-	$$SELECT queen.list_crons('context')$$,
+	$$SELECT queen.list_cron_rules('context')$$,
 	$$SELECT queen.fire_timers()$$,
 	$$SELECT queen.peek_timer('context', 'k')$$,
 	$$SELECT queen.list_timers('context')$$,
 	$$SELECT queen.count_timers('context')$$,
 	$$SELECT queen.next_timer('context')$$,
-	$$SELECT queen.list_dead('context')$$,
+	$$SELECT queen.search_dead('context')$$,
 	$$SELECT queen.find('context', '01a22a47-f93b-72a8-9510-e48d22f938ee')$$,
 	$$SELECT queen.verify()$$,
 	$$SELECT queen.list_groups('context')$$,
 	$$SELECT queen.lag('context', 'default')$$,
 	$$SELECT queen.peek('context')$$,
-	$$SELECT * FROM queen.list_queues()$$,
+	$$SELECT * FROM queen.describe_queues()$$,
 	$$SELECT * FROM queen.status()$$,
 	$$SELECT * FROM queen.pg_stat_queen_blocked$$);
 COMMIT;
@@ -124,7 +124,7 @@ SELECT s.verdict FROM queen.schedule('context', 'k', '1', delay => '1 day') s;
 PREPARE TRANSACTION 'queen regress schedule';
 SELECT gid FROM pg_prepared_xacts WHERE gid LIKE 'queen regress%';
 SELECT consumer_group, paused, leased FROM queen.list_groups('context') WHERE consumer_group IN ('default', 'prepared 2');
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'context prepared';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'context prepared';
 SELECT to_regclass('prepared');
 SELECT max(msg_offset) FROM queen.peek('context', max_messages => 100);
 SELECT msg_offset FROM queen.pop('context', 'prepared');
@@ -212,7 +212,7 @@ UPDATE indexed SET what = 'pause';
 SELECT attempts('CREATE INDEX ON indexed (test_bad_context.sneak(what))', 'REFRESH MATERIALIZED VIEW viewed');
 UPDATE indexed SET what = 'peek';
 SELECT attempts('REFRESH MATERIALIZED VIEW viewed');
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'context sneaked';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'context sneaked';
 SELECT count(*) FROM cursors WHERE consumer_group = 'sneaked';
 -- The same functions run where nothing is restricted: as a row is written.
 CREATE TABLE expressions (what text, done text GENERATED ALWAYS AS (test_bad_context.sneak(what)) STORED);

@@ -25,23 +25,23 @@ CREATE FUNCTION rule(queue text) RETURNS SETOF text LANGUAGE sql AS $$
 $$;
 CREATE FUNCTION job(queue text) RETURNS SETOF text LANGUAGE sql AS $$
 	SELECT concat_ws(' ', message, payload, priority, expires_at - enqueued_at, headers - 'queen_cron')
-	FROM queen.dequeue(queue, 10, '1 h') WHERE queen.acknowledge(message_id, receipt)
+	FROM queen.dequeue(queue, 10, '1 h') WHERE queen.complete(message_id, receipt)
 $$;
 \set yearly '''@every 8760h'''
 
 -- Options create a work queue, and reach each job.
 SELECT verdict, next_at FROM queen.declare_cron('rule jobs', 'r', :yearly, payload => '\x00ff', key => 'k',
 	options => '{"priority": "high", "ttl": "90 min 0.5 s", "max_attempts": 2, "skip_while": null}') \gset
-SELECT :'verdict', rule('rule jobs'), kind FROM queen.list_queues() WHERE queue = 'rule jobs';
-SELECT message IS NULL FROM queen.list_crons('rule jobs');
+SELECT :'verdict', rule('rule jobs'), kind FROM queen.describe_queues() WHERE queue = 'rule jobs';
+SELECT message IS NULL FROM queen.list_cron_rules('rule jobs');
 -- what is read back declares the same rule
 SELECT d.verdict, d.next_at = :'next_at', rule('rule jobs') FROM queen.list_cron_rules('rule jobs') r,
 	queen.declare_cron('rule jobs', r.timer_key, r.cron, r.message, headers => r.headers, options => r.options, payload => r.payload) d;
 CALL occur('rule jobs');
 SELECT last_message_id = j.message_id FROM queen.list_cron_rules('rule jobs'), jobs j WHERE queue = 'rule jobs';
 SELECT job('rule jobs');
--- schedule_cron keeps the options; declare_cron removes those that it leaves out
-SELECT verdict, rule('rule jobs') FROM queen.schedule_cron('rule jobs', 'r', :yearly, '1');
+-- the options that a declaration leaves out are removed
+SELECT verdict, rule('rule jobs') FROM queen.declare_cron('rule jobs', 'r', :yearly, '1', options => '{"priority": "low"}');
 CALL occur('rule jobs');
 SELECT job('rule jobs');
 SELECT verdict, rule('rule jobs') FROM queen.declare_cron('rule jobs', 'r', :yearly, '2', options => '{}');
@@ -59,8 +59,8 @@ SET client_min_messages = error;
 CALL occur('rule dead');
 RESET client_min_messages;
 ALTER TABLE queen.messages DROP CONSTRAINT refuses;
-SELECT message, payload FROM queen.list_dead('rule dead');
-SELECT queen.redrive('rule dead');
+SELECT message, payload FROM queen.search_dead('rule dead');
+SELECT queen.retry_dead('rule dead', before => 'infinity');
 SELECT payload, priority FROM queen.dequeue('rule dead');
 
 -- Each fate of the last job against each skip_while: is the next occurrence skipped?
@@ -76,9 +76,9 @@ SELECT verdict, count(*) FROM declared GROUP BY 1;
 CALL occur('rule skip %');
 UPDATE cases SET (id, receipt) = (SELECT d.message_id, d.receipt FROM queen.dequeue(queue, 1, '1 h') d) WHERE fate !~ 'ready|expired|purged';
 SELECT count(CASE
-	WHEN fate ~ 'retrying|dead' THEN queen.reject(id, receipt)::text
+	WHEN fate ~ 'retrying|dead' THEN queen.retry(id, receipt)::text
 	WHEN fate = 'cancelled' THEN queen.cancel_job(queue, id)
-	WHEN fate = 'completed' THEN queen.acknowledge(id, receipt)::text
+	WHEN fate = 'completed' THEN queen.complete(id, receipt)::text
 	WHEN fate = 'purged' THEN queen.purge_queue(queue)::text END) FROM cases;
 UPDATE queen.messages m SET enqueued_at = m.enqueued_at - interval '2 h', expires_at = m.expires_at - interval '2 h',
 	visible_at = m.visible_at - interval '2 h', delivered_at = m.delivered_at - interval '2 h'
@@ -118,5 +118,5 @@ SELECT problem FROM queen.verify() WHERE object LIKE '%queue "rule %' ORDER BY 1
 CALL occur('rule jobs');
 SELECT job('rule jobs');
 
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'rule %';
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'rule %';
 CALL queen.maintain();

@@ -108,7 +108,7 @@ SELECT message, attempt FROM take('ends', auto_ack => true);
 SELECT queen.push('ends', '"corrected"', dedup_key => 'a') <> :'first' AS anew, queen.push('ends', '"twice"', dedup_key => 'b') IS NOT NULL AS dropped;
 SELECT queen.push('ends', '"twice"', dedup_key => 'a') <> :'first' AS dropped;
 SELECT stored('ends');
-SELECT queen.purge_dead('ends');
+SELECT queen.delete_dead('ends', before => 'infinity');
 BEGIN;
 SELECT message, attempt FROM take('ends');
 SELECT queen.nack(lease(), dead => true);
@@ -118,7 +118,7 @@ SELECT queen.configure('ends', '{"dedup": "error"}')->>'dedup' AS dedup;
 SELECT message, attempt FROM take('ends');
 SELECT queen.nack(lease(), dead => true);
 SELECT queen.push('ends', '"corrected again"', dedup_key => 'a') IS NOT NULL AS no_error;
-SELECT stored('ends'), queen.purge_dead('ends');
+SELECT stored('ends'), queen.delete_dead('ends', before => 'infinity');
 -- nothing is written where no message has a key
 SELECT count(queen.push('keyless', '1'));
 SELECT message, attempt FROM take('keyless');

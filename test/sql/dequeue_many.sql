@@ -19,7 +19,8 @@ CREATE FUNCTION put(queue text, first integer, last integer, keys integer DEFAUL
 	SELECT cardinality(queen.enqueue_array(queue, array_agg(n::text), keys => array_agg((n % keys)::text))) FROM generate_series(first, last) n
 $$;
 CREATE FUNCTION counts(queue text) RETURNS text LANGUAGE sql AS $$
-	SELECT format('%s ready, %s in flight', sum(ready), sum(in_flight)) FROM queen.count_messages(queue)
+	SELECT format('%s ready, %s in flight', sum(count) FILTER (WHERE state = 'ready'), sum(count) FILTER (WHERE state = 'running'))
+	FROM queen.count_jobs(queue)
 $$;
 -- How many rows of queen.messages a statement updates.
 CREATE FUNCTION updates(statement text) RETURNS bigint LANGUAGE plpgsql AS $$
@@ -83,7 +84,7 @@ BEGIN;
 SAVEPOINT s;
 SELECT work('herd moved', 2), work('herd moved', 2), counts('herd moved');
 ROLLBACK TO s;
-SELECT counts('herd moved'), bool_and(queen.acknowledge(message_id, receipt)) FROM held WHERE receipt IS NOT NULL;
+SELECT counts('herd moved'), bool_and(queen.complete(message_id, receipt)) FROM held WHERE receipt IS NOT NULL;
 COMMIT;
 TRUNCATE held;
 
@@ -129,7 +130,7 @@ BEGIN;
 SELECT put('herd levels', 1, 1);
 INSERT INTO held (message_id, receipt) SELECT message_id, receipt FROM queen.dequeue('herd levels');
 SAVEPOINT s;
-SELECT queen.reject(message_id, receipt) FROM held;
+SELECT queen.retry(message_id, receipt) FROM held;
 RELEASE s;
 SELECT message, attempt FROM queen.dequeue('herd levels');
 COMMIT;
@@ -169,5 +170,5 @@ SELECT count(queen.run_job('herd corrected', queen.enqueue('herd corrected', to_
 FROM generate_series(1, 20) n;
 SELECT count(*) FROM queen.dequeue_many('herd corrected');
 
-SELECT count(*) FROM queen.rollup_drift();
+SELECT count(*) FROM queen_internal.rollup_drift();
 SELECT count(queen.drop_queue(q)) FROM unnest('{herd, herd ways, herd log, herd moved, herd watched, herd keys, herd small, herd corrected, herd noted, herd chained, herd levels}'::text[]) q;

@@ -9,7 +9,7 @@
 
 CREATE VIEW jobs AS SELECT q.name AS queue, m.* FROM queen.messages m JOIN queen.queues q USING (log_id);
 CREATE FUNCTION drain(queue text) RETURNS SETOF text LANGUAGE sql AS $$
-	SELECT concat_ws(' ', message, payload, priority, headers) FROM queen.dequeue(queue, 100, '1 h') WHERE queen.acknowledge(message_id, receipt)
+	SELECT concat_ws(' ', message, payload, priority, headers) FROM queen.dequeue(queue, 100, '1 h') WHERE queen.complete(message_id, receipt)
 $$;
 
 -- The text is stored and delivered without white space, and is jsonb for the older functions. Ids are in the order of the arrays.
@@ -54,7 +54,7 @@ SELECT cardinality(queen.enqueue_array('array next', '{1}', dedup_keys => '{d}')
 BEGIN;
 SELECT message_id AS id, receipt FROM queen.dequeue('array next', 1, '1 h') \gset
 SELECT queen.enqueue_array('array next', ARRAY['[2,2]'], dedup_keys => '{d}') = ARRAY[:'id'::uuid];
-SELECT queen.acknowledge(:'id', :'receipt');
+SELECT queen.complete(:'id', :'receipt');
 COMMIT;
 SELECT drain('array next');
 
@@ -88,9 +88,9 @@ CREATE VIEW listed AS SELECT message -> 'n' AS n, state, length(message ->> 'pad
 SELECT message -> 'n' FROM queen.list_jobs('array read', containing => '{"n": 3}');
 SELECT message -> 'n' FROM queen.list_jobs('array read', matching => '$.n == 4', message_ids => :'ids');
 SELECT count FROM queen.count_jobs('array read', 'ready', matching => '$.n > 6');
-SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('array read', 1, '1 h');
+SELECT queen.complete(message_id, receipt) FROM queen.dequeue('array read', 1, '1 h');
 SELECT queen.fail(message_id, receipt, 'no') FROM queen.dequeue('array read', 2, '1 h');
-SELECT queen.reject(message_id, receipt, 'later') FROM queen.dequeue('array read', 1, '1 h');
+SELECT queen.retry(message_id, receipt, error => 'later') FROM queen.dequeue('array read', 1, '1 h');
 SELECT queen.run_job('array read', (:'ids'::uuid[])[4], priority => 'high');
 SELECT queen.cancel_job('array read', (:'ids'::uuid[])[5]);
 SELECT queen.run_job('array read', (:'ids'::uuid[])[6], message => '{"n": 60}');
@@ -105,5 +105,5 @@ SELECT count(*) FROM queen.list_jobs('array copy', 'ready,dead,completed,cancell
 SELECT cardinality(queen.enqueue_array('array jobs', ARRAY[repeat('[', 200) || repeat(']', 200)]));
 SELECT message IS NOT NULL, message_text IS NULL FROM jobs WHERE queue = 'array jobs';
 
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'array %';
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'array %';
 CALL queen.maintain();

@@ -9,7 +9,7 @@
 
 CREATE VIEW jobs AS SELECT q.name AS queue, m.* FROM queen.messages m JOIN queen.queues q USING (log_id);
 CREATE FUNCTION drain(queue text) RETURNS SETOF text LANGUAGE sql AS $$
-	SELECT concat_ws(' ', message, payload, priority, headers) FROM queen.dequeue(queue, 100, '1 h') WHERE queen.acknowledge(message_id, receipt)
+	SELECT concat_ws(' ', message, payload, priority, headers) FROM queen.dequeue(queue, 100, '1 h') WHERE queen.complete(message_id, receipt)
 $$;
 -- Deliver a queue's timers now. Updating them waits for a worker that fires them meanwhile.
 CREATE PROCEDURE fire(of_queue text) LANGUAGE plpgsql AS $$
@@ -71,7 +71,7 @@ SELECT queen.declare_queue('many log', 'log');
 SELECT attempts($$SELECT queen.enqueue_many('many bad', NULL)$$, $$SELECT queen.enqueue_many('many bad', '{"message": 1}')$$,
 	$$SELECT queen.enqueue_many('many log', '[]')$$, $$SELECT queen.enqueue_bytes('many bad', NULL)$$,
 	$$SELECT queen.enqueue_bytes('many bad', '', max_attempts => 32768)$$, $$SELECT queen.schedule_bytes('many bad', 'k', NULL, now())$$);
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'many bad';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'many bad';
 
 -- Batches are traced like single jobs.
 BEGIN;
@@ -89,7 +89,7 @@ SELECT queen.enqueue(q, '1', headers => h) AS a, queen.enqueue(q, '1', headers =
 	(SELECT count(*) FROM queen.enqueue_many(q, jsonb_build_array(jsonb_build_object('message', 1, 'headers', h)))) AS e,
 	(queen.schedule(q, 'json', '1', delay => '1 h', headers => h)).verdict AS f,
 	(queen.schedule_bytes(q, 'bytes', '', delay => '1 h', headers => h)).verdict AS g,
-	(queen.schedule_cron(q, 'old', '@every 8760h', '1', headers => h)).verdict AS h,
+	(queen.declare_cron(q, 'old', '@every 8760h', '1', headers => h)).verdict AS h,
 	(queen.declare_cron(q, 'new', '@every 8760h', '1', headers => h)).verdict AS i
 FROM unnest('{many producer true, many producer false}'::text[]) q, CAST('{"queen_producer": "forged"}' AS jsonb) h;
 SELECT count(w.*) FROM ways w;
@@ -103,14 +103,14 @@ SELECT queen.create_queue('many attempts', 'work', '{"retry_delay": 0}');
 SELECT count(*) FROM queen.enqueue_many('many attempts',
 	'[{"message": 1, "max_attempts": 1, "delay": "1 h"}, {"message": 2}, {"message": 3, "max_attempts": 120}]');
 CALL fire('many attempts');
-DO $$ BEGIN FOR i IN 1..130 LOOP PERFORM queen.reject(message_id, receipt) FROM queen.dequeue('many attempts', 10); END LOOP; END $$;
-SELECT message, attempts FROM queen.list_dead('many attempts') ORDER BY 1;
+DO $$ BEGIN FOR i IN 1..130 LOOP PERFORM queen.retry(message_id, receipt) FROM queen.dequeue('many attempts', 10); END LOOP; END $$;
+SELECT message, attempts FROM queen.search_dead('many attempts') ORDER BY 1;
 -- the last one fits into its column
 SELECT count(queen.enqueue_bytes('many attempts', '', max_attempts => 32767));
-SELECT queen.reject(message_id, receipt) FROM queen.dequeue('many attempts');
+SELECT queen.retry(message_id, receipt) FROM queen.dequeue('many attempts');
 UPDATE queen.messages SET delivery_attempts = 32766 WHERE message_id IN (SELECT message_id FROM jobs WHERE queue = 'many attempts');
-SELECT attempt, queen.reject(message_id, receipt) FROM queen.dequeue('many attempts');
-SELECT attempts FROM queen.list_dead('many attempts') WHERE payload = '';
+SELECT attempt, queen.retry(message_id, receipt) FROM queen.dequeue('many attempts');
+SELECT attempts FROM queen.search_dead('many attempts') WHERE payload = '';
 
 -- One job is the same from its timer to its dead letter, and when it runs again.
 SELECT message_id AS id, date_trunc('ms', now()) AS began FROM queen.enqueue_many('many life',
@@ -121,12 +121,12 @@ CREATE VIEW life AS SELECT state, message_id = :'id' AS same_id, created_at = :'
 SELECT :'in_time', * FROM life;
 CALL fire('many life');
 TABLE life;
-SELECT queen.reject(message_id, receipt) FROM queen.dequeue('many life');
+SELECT queen.retry(message_id, receipt) FROM queen.dequeue('many life');
 TABLE life;
 SELECT queen.run_job('many life', :'id');
 TABLE life;
-SELECT queen.reject(message_id, receipt) FROM queen.dequeue('many life');
-SELECT queen.redrive('many life');
+SELECT queen.retry(message_id, receipt) FROM queen.dequeue('many life');
+SELECT queen.retry_dead('many life', before => 'infinity');
 TABLE life;
 
 -- Bytes come out as they went in, also if they are stored out of line.
@@ -140,9 +140,9 @@ SELECT payload = bytes, message FROM blob, queen.peek_timer('many bytes', 'k');
 CALL fire('many bytes');
 CALL fire('many log');
 SELECT payload = bytes, message, partition FROM blob, queen.pop('many log', auto_ack => true);
-SELECT count(*) FILTER (WHERE payload = bytes AND queen.reject(message_id, receipt)) FROM blob, queen.dequeue('many bytes', 10);
-SELECT count(*) FILTER (WHERE payload = bytes) FROM blob, queen.list_dead('many bytes');
-SELECT queen.redrive('many bytes');
+SELECT count(*) FILTER (WHERE payload = bytes AND queen.retry(message_id, receipt)) FROM blob, queen.dequeue('many bytes', 10);
+SELECT count(*) FILTER (WHERE payload = bytes) FROM blob, queen.search_dead('many bytes');
+SELECT queen.retry_dead('many bytes', before => 'infinity');
 SELECT count(*) FILTER (WHERE payload = bytes) FROM blob, queen.dequeue('many bytes', 10);
 
 -- A time that has come needs no timer.
@@ -161,8 +161,8 @@ SET queen.auto_create = off;
 SELECT count(queen.enqueue('many missing', '1', delay => '1 h'));
 SELECT attempt($$SELECT queen.enqueue('many missing', '1', delay => '0')$$);
 RESET queen.auto_create;
-SELECT queue, kind FROM queen.list_queues() WHERE queue IN ('many later', 'many missing');
+SELECT queue, kind FROM queen.describe_queues() WHERE queue IN ('many later', 'many missing');
 SELECT queen.cancel(queue, timer_key) FROM queen.log_timers WHERE queue = 'many missing';
 
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'many %';
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'many %';
 CALL queen.maintain();

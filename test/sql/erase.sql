@@ -54,14 +54,14 @@ SELECT * FROM take('e lease', max_messages => 5);
 CALL queen.erase('e lease', containing => '8');
 SELECT queen.ack(lease(), 7);
 SELECT * FROM take('e lease');
-SELECT lag, (SELECT count(*) FROM queen.list_dead('e lease')) FROM queen.lag('e lease', 'default');
+SELECT lag, (SELECT count(*) FROM queen.search_dead('e lease')) FROM queen.lag('e lease', 'default');
 
 -- ---- dedup keys, and redriven copies ----
 SELECT count(*) FROM queen.push_batch('e keys', '[0, 1]', dedup_keys => '["a", "b"]');
 CALL queen.erase('e keys', containing => '0');
 SELECT count(*) FROM queen.push_batch('e keys', '[2, 3]', dedup_keys => '["a", "b"]');
 SELECT message_id AS id, queen.nack(lease, dead => true) FROM queen.pop('e keys') \gset
-SELECT queen.redrive('e keys', to_group_only => true);
+SELECT queen.retry_dead('e keys', before => 'infinity');
 SELECT count(queen.push('e keys', '4', headers => '{"queen_redriven": {"message_id": "no id"}}'));
 SELECT stored('e keys');
 CALL queen.erase('e keys', ARRAY[:'id'::uuid]);
@@ -69,18 +69,18 @@ SELECT stored('e keys'), (SELECT count(*) FROM queen.log_txns WHERE message_id =
 
 -- ---- rows, more than a step takes ----
 SELECT count(queen.schedule('e timers', 'k' || n, to_jsonb(n), delay => '1 day')) FROM generate_series(0, 500) n;
-SELECT count(queen.schedule_cron('e timers', 'r' || n, '@every 1h', to_jsonb(n))) FROM generate_series(0, 2) n;
+SELECT count(queen.declare_cron('e timers', 'r' || n, '@every 1h', to_jsonb(n))) FROM generate_series(0, 2) n;
 CALL queen.erase('e timers', matching => '$ > 0');
 SELECT ltrim(timer_key, chr(1)) FROM queen.log_timers WHERE queue = 'e timers' ORDER BY 1;
-SELECT timer_key FROM queen.list_crons('e timers');
+SELECT timer_key FROM queen.list_cron_rules('e timers');
 SELECT queen.create_queue('e work', 'work', '{"max_delivery_attempts": 1, "visibility_timeout": "1 h"}');
 SELECT count(*) FROM queen.enqueue_batch('e work', numbers(900));
 SELECT count(queen.enqueue('e other', '1'));
-SELECT count(queen.reject(message_id, receipt, 'failed')) FROM queen.dequeue('e work', 300);
+SELECT count(queen.retry(message_id, receipt, error => 'failed')) FROM queen.dequeue('e work', 300);
 SELECT count(*) FROM queen.dequeue('e work', 300);
 CALL queen.erase('e work', matching => '$ % 300 != 0');
-SELECT message FROM queen.list_dead('e work');
-SELECT sum(ready), sum(in_flight) FROM queen.count_messages('e work');
+SELECT message FROM queen.search_dead('e work');
+SELECT * FROM queen.count_jobs('e work') WHERE state IN ('ready', 'running', 'retrying');
 SELECT sum(ready_count), sum(in_flight_count) FROM queen.queue_priority_state_shard JOIN queen.queues USING (log_id) WHERE name = 'e work';
 SELECT message FROM queen.dequeue('e other');
 SELECT count(queen.enqueue('e other', '2', key => k, dedup_key => concat(k, d), delay => d)) FROM unnest('{a,b}'::text[]) k, unnest('{NULL,1 day}'::interval[]) d;
@@ -130,4 +130,4 @@ RESET ROLE;
 SELECT queen.revoke_admin('regress_queen_eraser', queue => 'e'), queen.revoke_consumer('regress_queen_eraser', queue => 'e lease');
 DROP OWNED BY regress_queen_eraser;
 DROP ROLE regress_queen_eraser;
-SELECT count(queen.drop_queue(queue)), queen.drop_queue('e timers') FROM queen.list_queues();
+SELECT count(queen.drop_queue(queue)), queen.drop_queue('e timers') FROM queen.describe_queues();

@@ -11,7 +11,7 @@ SELECT count(*) AS rows, bool_and(used <= places AND since <= now()) AS sane FRO
 \else
 SELECT count(queen.push('events off', '1')), count(queen.enqueue('events off work', '1'));
 SELECT queen.ack(lease) FROM queen.pop('events off');
-SELECT count(*) FROM queen.stat_events();
+SELECT count(*) FROM queen_internal.stat_events();
 SELECT queen.reset_state_stats('events off'), queen.reset_state_stats();
 SELECT queen.reset_state_stats('events nowhere');
 SELECT queen.collect() IS NOT NULL AS collected;
@@ -27,7 +27,7 @@ CREATE FUNCTION counted(prefix text) RETURNS SETOF text LANGUAGE sql AS $$
 		(SELECT string_agg(replace(c.key, '_', ' ') || ' ' || c.value, ', ' ORDER BY c.n)
 			FROM (VALUES (1, 'added', e.added), (2, 'bytes', e.added_bytes), (3, 'delivered', e.delivered), (4, 'redelivered', e.redelivered), (5, 'completed', e.completed),
 				(6, 'rejected', e.rejected), (7, 'dead', e.dead), (8, 'expired', e.expired)) c(n, key, value) WHERE c.value <> 0))
-	FROM queen.stat_events() e JOIN queen.queues q USING (queue_id) LEFT JOIN queen.log_groups g USING (group_id)
+	FROM queen_internal.stat_events() e JOIN queen.queues q USING (queue_id) LEFT JOIN queen.log_groups g USING (group_id)
 	WHERE starts_with(q.name, prefix) ORDER BY q.name COLLATE "C", q.tenant, g.name COLLATE "C" NULLS FIRST, e.priority COLLATE "C"
 $$;
 
@@ -59,7 +59,7 @@ SELECT counted('events log');
 SELECT count(DISTINCT queen.push('events log', '6', dedup_key => 'k')) FROM generate_series(1, 3);
 SELECT counted('events log') LIMIT 1;
 -- what comes out of the dead letters is pushed
-SELECT queen.redrive('events log');
+SELECT queen.retry_dead('events log', before => 'infinity');
 SELECT counted('events log') LIMIT 1;
 
 -- A work queue: by priority.
@@ -68,14 +68,14 @@ SELECT count(queen.enqueue('events work', '"123456789"', priority, headers => '{
 SELECT count(*) FROM queen.enqueue_batch('events work', '[1, 2, 3]', 'low');
 CREATE TABLE held AS SELECT message_id, receipt FROM queen.dequeue('events work', 3);
 SELECT counted('events work');
-SELECT count(*) FILTER (WHERE queen.acknowledge(message_id, receipt)) FROM (SELECT * FROM held LIMIT 1) h;
+SELECT count(*) FILTER (WHERE queen.complete(message_id, receipt)) FROM (SELECT * FROM held LIMIT 1) h;
 -- who holds none counts for nothing
-SELECT count(*) FILTER (WHERE queen.acknowledge(message_id, gen_random_uuid())) FROM held;
-SELECT count(*) FILTER (WHERE queen.reject(message_id, receipt)) FROM held;
+SELECT count(*) FILTER (WHERE queen.complete(message_id, gen_random_uuid())) FROM held;
+SELECT count(*) FILTER (WHERE queen.retry(message_id, receipt)) FROM held;
 SELECT counted('events work');
 -- the last deliveries, each alone
-SELECT count(*) FILTER (WHERE queen.reject(message_id, receipt)) FROM queen.dequeue('events work', 3);
-SELECT count(*) FILTER (WHERE queen.acknowledge(message_id, receipt)) FROM queen.dequeue('events work', 1);
+SELECT count(*) FILTER (WHERE queen.retry(message_id, receipt)) FROM queen.dequeue('events work', 3);
+SELECT count(*) FILTER (WHERE queen.complete(message_id, receipt)) FROM queen.dequeue('events work', 1);
 SELECT counted('events work');
 -- given up by who meets it
 SELECT queen.configure('events work', '{"max_delivery_attempts": 1}') IS NOT NULL;
@@ -85,7 +85,7 @@ SELECT counted('events work');
 -- a batch of acknowledgements
 SELECT queen.configure('events work', '{"max_delivery_attempts": null}') IS NOT NULL;
 SELECT count(*) FROM queen.enqueue_batch('events work', '[1, 2, 3]', 'high');
-SELECT count(*) FROM (SELECT queen.acknowledge_batch(array_agg(message_id), array_agg(receipt)) FROM queen.dequeue('events work', 3)) a;
+SELECT count(*) FROM (SELECT queen.complete_batch(array_agg(message_id), array_agg(receipt)) FROM queen.dequeue('events work', 3)) a;
 SELECT counted('events work');
 -- what expires
 UPDATE queen.messages SET enqueued_at = now() - interval '2 s', expires_at = now() - interval '1 s' WHERE log_id = (SELECT log_id FROM queen.queues WHERE name = 'events work');
@@ -137,7 +137,7 @@ BEGIN
 		END;
 	END LOOP;
 END $$;
-SELECT sum(added), min(added), max(added) FROM queen.stat_events() e JOIN queen.queues q USING (queue_id) WHERE starts_with(name, 'events many');
+SELECT sum(added), min(added), max(added) FROM queen_internal.stat_events() e JOIN queen.queues q USING (queue_id) WHERE starts_with(name, 'events many');
 SELECT count(*) FROM queen.messages m JOIN queen.queues q USING (log_id) WHERE starts_with(name, 'events many');
 
 -- A timer counts for the queue that it enters, when it does.
@@ -161,9 +161,9 @@ SELECT array_agg(queue_id) AS ids FROM queen.queues WHERE name IN ('events log',
 BEGIN;
 SELECT queen.drop_queue('events log'), queen.drop_queue('events work');
 ROLLBACK;
-SELECT count(*) > 0 FROM queen.stat_events() WHERE queue_id = ANY (:'ids');
+SELECT count(*) > 0 FROM queen_internal.stat_events() WHERE queue_id = ANY (:'ids');
 SELECT queen.drop_queue('events log'), queen.drop_queue('events work');
-SELECT count(*) FROM queen.stat_events() WHERE queue_id = ANY (:'ids');
+SELECT count(*) FROM queen_internal.stat_events() WHERE queue_id = ANY (:'ids');
 
 -- Reset: of one queue, of all. At once: a rollback takes nothing back.
 SELECT queen.reset_state_stats('events nowhere');
@@ -171,10 +171,10 @@ BEGIN;
 SELECT queen.reset_state_stats('events sub') >= now() AS answered;
 ROLLBACK;
 SELECT counted('events sub');
-SELECT bool_and(stats_reset >= now() - interval '1 h') FROM queen.stat_events() e JOIN queen.queues q USING (queue_id) WHERE q.name = 'events sub';
+SELECT bool_and(stats_reset >= now() - interval '1 h') FROM queen_internal.stat_events() e JOIN queen.queues q USING (queue_id) WHERE q.name = 'events sub';
 SELECT coalesce(queen.reset_state_stats(), now()) AS at \gset
 SELECT counted('events sub');
-SELECT bool_and(stats_reset = :'at') FROM queen.stat_events() e JOIN queen.queues q USING (queue_id) WHERE starts_with(q.name, 'events sub');
+SELECT bool_and(stats_reset = :'at') FROM queen_internal.stat_events() e JOIN queen.queues q USING (queue_id) WHERE starts_with(q.name, 'events sub');
 SELECT count(queen.push('events sub', '1'));
 SELECT counted('events sub');
 

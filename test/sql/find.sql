@@ -51,7 +51,7 @@ UPDATE queen.log_segments s SET created_at = s.created_at - interval '1 year 9 m
 WHERE s.partition_id = p.partition_id AND q.name = 'find' AND p.name = 'Default';
 SELECT place FROM queen.find('find', :'late');
 
--- Dead letters: a row for each group; also when the log has it no more; gone after a redrive, which makes a new one.
+-- Dead letters: a row for each group; also when the log has it no more; gone after a retry, which makes a new one.
 SELECT queen.push('find dead', '1') AS dead \gset
 SELECT count(*) FROM take('find dead');
 SELECT queen.nack(lease(), dead => true);
@@ -63,7 +63,7 @@ SELECT * FROM found('find dead', :'dead', 'p');
 SELECT * FROM found('find other', :'dead');
 SELECT queen.purge_queue('find dead');
 SELECT * FROM found('find dead', :'dead') ORDER BY place, consumer_group;
-SELECT queen.redrive('find dead');
+SELECT queen.retry_dead('find dead', before => 'infinity');
 SELECT * FROM found('find dead', :'dead');
 SELECT f.place, f.msg_offset FROM queen.peek('find dead') m, queen.find('find dead', m.message_id) f;
 SELECT masked(headers::text), headers #>> '{queen_redriven,message_id}' = :'dead' AS its_id FROM queen.peek('find dead');

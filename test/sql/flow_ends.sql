@@ -11,14 +11,14 @@ CREATE TABLE ways (number serial, acts text);
 INSERT INTO ways (acts) VALUES ('take complete'), ('take fail'), ('take reject'), ('take hours'), ('roll_back'), ('days'), ('vanish days'),
 	('cancel'), ('delayed cancel'), ('take cancel hours'), ('delayed cancel_timer'), ('take replace'), ('purge'), ('delayed purge'), ('drop'), ('erase'),
 	('take fail cancel'), ('take fail delete_dead'), ('take fail days'), ('take fail sql_delete'), ('take fail purge'), ('take fail drop'), ('take fail erase'),
-	('take fail redrive take complete'), ('take fail run take complete'), ('take fail retry_dead take complete');
+	('take fail run take complete'), ('take fail retry_dead take complete');
 
 CREATE FUNCTION statement_of(act text, q text) RETURNS text LANGUAGE sql AS $$
 	SELECT format(CASE act
 		WHEN 'take' THEN 'SELECT start(%L)'
 		WHEN 'complete' THEN 'SELECT complete(%L)'
 		WHEN 'fail' THEN 'SELECT fail(%L)'
-		WHEN 'reject' THEN 'SELECT queen.reject(id(%1$L), receipt(%1$L))'
+		WHEN 'reject' THEN 'SELECT queen.retry(id(%1$L), receipt(%1$L))'
 		-- without preloading, a rollback is no attempt
 		WHEN 'roll_back' THEN CASE WHEN current_setting('shared_preload_libraries') ~ 'queen' THEN 'BEGIN; SELECT start(%L); ROLLBACK' ELSE 'SELECT fail(start(%L))' END
 		WHEN 'hours' THEN 'SELECT grow_old(%L, ''2 h'')'
@@ -33,7 +33,6 @@ CREATE FUNCTION statement_of(act text, q text) RETURNS text LANGUAGE sql AS $$
 		WHEN 'erase' THEN 'CALL queen.erase(%1$L, message_ids => ARRAY[id(%1$L)])'
 		WHEN 'delete_dead' THEN 'SELECT queen.delete_dead(%L, before => ''infinity'')'
 		WHEN 'sql_delete' THEN 'DELETE FROM queen.dead_letters WHERE queue = %L'
-		WHEN 'redrive' THEN 'SELECT queen.redrive(%L)'
 		WHEN 'run' THEN 'SELECT queen.run_job(%1$L, id(%1$L))'
 		WHEN 'retry_dead' THEN 'SELECT queen.retry_dead(%L, before => ''infinity'')' END, q)
 $$;

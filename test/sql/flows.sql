@@ -42,18 +42,18 @@ SELECT start('f.1'), await('j', 'approval'), await('j', 'early'), await('j', 'na
 SELECT grow_old('j', '2 h'), start('f.1'), await('j', 'nap', NULL, '{"wait": false}'), await('j', 'reply', '1 h');
 SELECT grow_old('j', '2 h'), signal('j', 'reply'), start('f.1'), await('j', 'reply'), await('j', 'now', '-1 s'), await('j', 'never');
 SELECT steps('j');
--- run_job ends a wait; a dead job keeps its steps and gets signals, and a redrive keeps its id
+-- run_job ends a wait; a dead job keeps its steps and gets signals, and a retry keeps its id
 SELECT queen.run_job('f.1', id('j')), start('f.1'), await('j', 'never'), queen.retry(id('j'), receipt('j'), '0'), state('j');
-SELECT signal('j', 'meanwhile'), queen.redrive('f.1'), state('j'), start('f.1'), await('j', 'charge'), await('j', 'meanwhile'), complete('j');
+SELECT signal('j', 'meanwhile'), queen.retry_dead('f.1', before => 'infinity'), state('j'), start('f.1'), await('j', 'charge'), await('j', 'meanwhile'), complete('j');
 SELECT signal('j', 'gone');
--- a delayed job keeps an early signal through the cleanup and a redrive
+-- a delayed job keeps an early signal through the cleanup and a retry
 SELECT flow('f.1', '{"j": {"delay": "1 h"}}'), signal('j', 's', '5');
 CALL queen.maintain();
-SELECT queen.run_job('f.1', id('j')), start('f.1'), fail('j'), queen.redrive('f.1'), start('f.1'), await('j', 's');
+SELECT queen.run_job('f.1', id('j')), start('f.1'), fail('j'), queen.retry_dead('f.1', before => 'infinity'), start('f.1'), await('j', 's');
 
 -- children: none, a repetition, and a dead one that counts once
 SELECT children('j', 'none', '{}'), await('j', 'none');
-SELECT children('j', 'parts', '{"a": {}, "b": {"queue": "f.2"}, "c": {}}'), children('j', 'parts', '{"x": {}}'), await('j', 'parts');
+SELECT children('j', 'parts', '{"a": {}, "b": {"queue": "f.2"}, "c": {}}', '{"on_failure": "run"}'), children('j', 'parts', '{"x": {}}'), await('j', 'parts');
 SELECT start('f.1'), start('f.2'), fail('a'), complete('b', '2');
 SELECT state('j'), queen.retry_dead('f.1', before => 'infinity'), start('f.1'), complete('a');
 SELECT steps('j', '{"step": "parts"}');

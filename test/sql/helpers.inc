@@ -59,6 +59,12 @@ CREATE FUNCTION stored(queue text, partition text DEFAULT 'Default') RETURNS tex
 	FROM queen.peek(stored.queue, stored.partition, max_messages => 10000) WITH ORDINALITY m
 $$;
 
+-- How many partitions a queue of the session's tenant has.
+CREATE FUNCTION partition_count(queue text) RETURNS bigint LANGUAGE sql AS $$
+	SELECT count(*) FROM queen.log_partitions JOIN queen.queues q USING (log_id)
+	WHERE q.name = partition_count.queue AND q.tenant = coalesce(nullif(current_setting('queen.tenant'), ''), '00000000-0000-0000-0000-000000000000')::uuid
+$$;
+
 -- What the last take() took.
 CREATE TABLE taken (ordinality bigint, LIKE queen.message);
 

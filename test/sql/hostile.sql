@@ -68,7 +68,7 @@ SELECT queen.ack(:'l'), queen.ack_all(ARRAY[:'l'::pg_catalog.uuid]);
 SELECT msg_offset, payload FROM queen.peek('q', 'p');
 SELECT consumer_group, lag FROM queen.list_groups('q');
 SELECT partition, lag, state FROM queen.lag('q', 'g');
-SELECT queue, partitions, options ->> 'lease_time' FROM queen.list_queues();
+SELECT queue, (SELECT pg_catalog.count(*) FROM queen.list_partitions(queue)) AS partitions, options ->> 'lease_time' FROM queen.describe_queues();
 SELECT message FROM queen.list_messages('q', matching => '$ == $n', vars => '{"n": 2}');
 SELECT partition, lag FROM queen.list_partitions('q', consumer_group => 'g');
 SELECT missed FROM queen.follow('q', after => 'now');
@@ -89,7 +89,7 @@ SELECT count(*) FROM queen.status() WHERE item OPERATOR(pg_catalog.=) 'version';
 SELECT count(*) FROM queen.list_rights() WHERE right_of OPERATOR(pg_catalog.=) 'producer';
 SELECT queen.grant_producer('regress_queen_victim'), queen.grant_consumer('regress_queen_victim'), queen.grant_admin('regress_queen_victim');
 SELECT queen.revoke_producer('regress_queen_victim'), queen.revoke_consumer('regress_queen_victim'), queen.revoke_admin('regress_queen_victim');
-SELECT queen.change_rights('regress_queen_victim', 'admin', true), queen.change_rights('regress_queen_victim', 'admin', false);
+SELECT queen_internal.change_rights('regress_queen_victim', 'admin', true), queen_internal.change_rights('regress_queen_victim', 'admin', false);
 SELECT queen.unsubscribe('q', 'g'), queen.purge_queue('q'), queen.drop_queue('q');
 CALL queen.maintain();
 
@@ -102,7 +102,7 @@ RESET client_min_messages;
 SELECT queen.push('q', '1') IS NOT NULL AS pushed;
 RESET search_path;
 DISCARD TEMP;
-SELECT p.oid::regprocedure, grantee FROM pg_proc p, aclexplode(coalesce(proacl, acldefault('f', proowner))) WHERE pronamespace = 'queen'::regnamespace AND grantee = 0 ORDER BY proname;
+SELECT p.oid::regprocedure, grantee FROM pg_proc p, aclexplode(coalesce(proacl, acldefault('f', proowner))) WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace) AND grantee = 0 ORDER BY proname;
 SELECT count(*) AS hostile FROM pg_depend d JOIN pg_depend h ON (h.classid, h.objid) = (d.refclassid, d.refobjid) AND h.refobjid = 'hostile'::regnamespace
 JOIN pg_depend m ON (m.classid, m.objid) = (d.classid, d.objid) AND m.deptype = 'e';
 

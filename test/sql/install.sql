@@ -105,7 +105,7 @@ COMMIT;
 -- Made and used in one transaction; empty at first.
 BEGIN;
 CREATE EXTENSION queen;
-SELECT queue FROM queen.list_queues();
+SELECT queue FROM queen.describe_queues();
 SELECT count(queen.push('q', '6'));
 COMMIT;
 SELECT stored('q');

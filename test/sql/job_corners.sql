@@ -13,7 +13,7 @@ CREATE FUNCTION two_hours_pass(queue text) RETURNS void LANGUAGE sql AS $$
 	FROM queen.queues q WHERE q.name = queue AND q.log_id = m.log_id
 $$;
 CREATE FUNCTION states(queue text) RETURNS text LANGUAGE sql AS $$
-	SELECT format('%s; %s letters', string_agg(count || ' ' || state, ', '), (SELECT count(*) FROM queen.list_dead(queue, max_rows => 10000)))
+	SELECT format('%s; %s letters', string_agg(count || ' ' || state, ', '), (SELECT count(*) FROM queen.search_dead(queue, max_rows => 10000)))
 	FROM queen.count_jobs(queue) WHERE count > 0
 $$;
 CREATE FUNCTION abandon(queue text, jobs integer) RETURNS void LANGUAGE sql AS $$
@@ -40,11 +40,10 @@ BEGIN;
 SELECT count(*) FROM queen.dequeue('jc undone', 2);
 ROLLBACK;
 CALL queen.maintain();
-SELECT count(*) = 2 * :'preloaded'::boolean::integer FROM queen.list_dead('jc undone');
+SELECT count(*) = 2 * :'preloaded'::boolean::integer FROM queen.search_dead('jc undone');
 
--- retry_dead and delete_dead do not need the cleanup. The functions of 1.1 act only on what list_dead shows.
+-- retry_dead and delete_dead do not need the cleanup.
 SELECT abandon('jc retried', 1100), abandon('jc deleted', 3);
-SELECT queen.redrive('jc retried'), queen.purge_dead('jc deleted');
 SELECT queen.retry_dead('jc retried', before => 'infinity'), queen.delete_dead('jc deleted', containing => '2');
 SELECT states('jc retried'), states('jc deleted');
 

@@ -15,7 +15,7 @@ CREATE FUNCTION grow_old(of_queue text, by interval) RETURNS void LANGUAGE sql A
 	FROM jobs j WHERE j.queue = of_queue AND j.message_id = m.message_id
 $$;
 CREATE FUNCTION dead(queue text) RETURNS text LANGUAGE sql AS $$
-	SELECT string_agg(format('%s: %s', message, coalesce(error, 'exhausted')), ', ' ORDER BY message) FROM queen.list_dead(queue)
+	SELECT string_agg(format('%s: %s', message, coalesce(error, 'exhausted')), ', ' ORDER BY message) FROM queen.search_dead(queue)
 $$;
 CREATE FUNCTION drain(queue text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
@@ -24,7 +24,7 @@ DECLARE
 BEGIN
 	FOR i IN 1..4 LOOP
 		FOR d IN SELECT * FROM queen.dequeue(queue, 10, '1 h') LOOP
-			PERFORM queen.acknowledge(d.message_id, d.receipt);
+			PERFORM queen.complete(d.message_id, d.receipt);
 			done := concat_ws(' ', done, d.message #>> '{}');
 		END LOOP;
 	END LOOP;
@@ -35,9 +35,9 @@ $$;
 -- Only a time to live that somebody chose deletes a job, even one of 7 days. Others become dead letters, also in a paused queue.
 SELECT count(queen.create_queue(q, 'work', o::jsonb)) FROM (VALUES ('e default', '{}'), ('e chosen', '{"message_ttl": "7 days"}'),
 	('e dead', '{"message_ttl": "1 day", "on_expiry": "dead"}'), ('e off', '{"message_ttl": "off"}')) v (q, o);
-CREATE VIEW expiring AS SELECT queue FROM queen.list_queues() WHERE queue LIKE 'e %' ORDER BY queue COLLATE "C";
+CREATE VIEW expiring AS SELECT queue FROM queen.describe_queues() WHERE queue LIKE 'e %' ORDER BY queue COLLATE "C";
 SELECT count(queen.enqueue(queue, '"failed"')) FROM expiring;
-SELECT count(queen.reject(message_id, receipt, 'busy')) FROM expiring e, queen.dequeue(e.queue);
+SELECT count(queen.retry(message_id, receipt, error => 'busy')) FROM expiring e, queen.dequeue(e.queue);
 SELECT count(queen.enqueue(queue, '"plain"')), count(queen.enqueue(queue, '"ttl"', ttl => '7 days')) FROM expiring;
 SELECT queen.pause('e default'), count(grow_old(queue, '3000 days')) FROM expiring;
 CALL queen.maintain();
@@ -83,14 +83,14 @@ UPDATE pairs SET id = queen.enqueue(queue, '"a"', dedup_key => 'k', ttl => CASE 
 	delay => CASE WHEN fate ~ 'delayed|cancelled|rescheduled' THEN interval '1 h' END);
 UPDATE pairs SET receipt = (SELECT d.receipt FROM queen.dequeue(queue, 1, '1 h') d) WHERE fate ~ 'retrying|time|runs|completed|dead|exhausted';
 SELECT count(CASE
-	WHEN fate ~ 'retrying|dead' THEN queen.reject(id, receipt)::text
-	WHEN fate = 'completed' THEN queen.acknowledge(id, receipt)::text
+	WHEN fate ~ 'retrying|dead' THEN queen.retry(id, receipt)::text
+	WHEN fate = 'completed' THEN queen.complete(id, receipt)::text
 	WHEN fate ~ 'timed out|exhausted|expired' THEN grow_old(queue, '2 h')::text
 	WHEN fate = 'cancelled' THEN queen.cancel(queue, id::text)
 	WHEN fate = 'cancelled by prefix' THEN queen.cancel_prefix(queue, left(id::text, 4))::text
 	WHEN fate = 'rescheduled' THEN queen.schedule(queue, id::text, '"other"', delay => '1 day')::text
 	WHEN fate = 'purged' THEN queen.purge_queue(queue)::text END) FROM pairs WHERE fate <> 'expired';
-SELECT sum(queen.purge_dead(queue)) FROM pairs WHERE fate = 'dead and purged';
+SELECT sum(queen.delete_dead(queue, before => 'infinity')) FROM pairs WHERE fate = 'dead and purged';
 CALL queen.maintain();
 SELECT count(grow_old(queue, '2 h')) FROM pairs WHERE fate = 'expired';
 CREATE FUNCTION second(p pairs) RETURNS text LANGUAGE plpgsql AS $$
@@ -101,8 +101,8 @@ EXCEPTION WHEN unique_violation THEN
 END
 $$;
 UPDATE pairs SET cell = second(pairs);
-UPDATE pairs SET cell = cell || CASE WHEN queen.acknowledge(id, receipt) THEN 'a ' END WHERE fate = 'runs and completes';
-SELECT count(CASE fate WHEN 'runs and fails' THEN queen.reject(id, receipt) WHEN 'runs and is requeued' THEN queen.requeue(id, receipt) END) FROM pairs;
+UPDATE pairs SET cell = cell || CASE WHEN queen.complete(id, receipt) THEN 'a ' END WHERE fate = 'runs and completes';
+SELECT count(CASE fate WHEN 'runs and fails' THEN queen.retry(id, receipt) WHEN 'runs and is requeued' THEN queen.requeue(id, receipt) END) FROM pairs;
 UPDATE queen.log_timers SET deliver_at = '2000-01-01' WHERE queue LIKE 'p delayed%';
 SELECT queen.fire_timers() >= 0;
 SELECT count(grow_old(queue, '2 h')) FROM pairs;
@@ -137,12 +137,12 @@ SELECT add('s5', 'a', ttl => '1 h'), add('s5', 'b', ttl => '1 h', delay => '3 h'
 SELECT add('s6', 'a', delay => '-1 year'), add('s6', 'b', delay => '1 h');
 SELECT queen.create_queue('s0', 'work', '{"message_ttl": "1 h"}'), add('s0', 'a', delay => '5 h'), add('s0', 'b');
 SELECT q, terms(q) FROM unnest('{s0, s1, s2, s3, s4, s5, s6}'::text[]) q;
-SELECT priority, ready FROM queen.count_messages('s3');
+SELECT priority, count AS ready FROM unnest('{high, medium, low}'::text[]) priority, queen.count_jobs('s3', 'ready', priority => priority);
 SELECT priority, sum(ready_count) FROM queen.queue_priority_state_shard JOIN queen.queues USING (log_id) WHERE name = 's3' GROUP BY 1 ORDER BY 1;
 SELECT drain('s1'), drain('s3');
 -- only a more urgent duplicate ends a retry delay
 SELECT queen.create_queue('s7', 'work', '{"retry_delay": "1 h"}'), add('s7', 'a');
-SELECT queen.reject(message_id, receipt) FROM queen.dequeue('s7');
+SELECT queen.retry(message_id, receipt) FROM queen.dequeue('s7');
 SELECT add('s7', 'b'), drain('s7');
 SELECT add('s7', 'c', 'high'), drain('s7');
 -- a running job that stands for a duplicate does not expire unseen
@@ -160,9 +160,9 @@ SELECT grow_old('x3', '2 h'), add('x3', 'b'), drain('x3');
 
 -- A job enqueues its own next run before it is acknowledged: at once in the same transaction, or for later.
 SELECT queen.create_queue('chain', 'work', '{"max_delivery_attempts": 1}'), add('chain', '1');
-SELECT add('chain', '2'), add('chain', 'again', 'high'), queen.acknowledge(message_id, receipt) FROM queen.dequeue('chain');
+SELECT add('chain', '2'), add('chain', 'again', 'high'), queen.complete(message_id, receipt) FROM queen.dequeue('chain');
 SELECT terms('chain');
-SELECT add('chain', '3'), queen.reject(message_id, receipt, 'failed') FROM queen.dequeue('chain');
+SELECT add('chain', '3'), queen.retry(message_id, receipt, error => 'failed') FROM queen.dequeue('chain');
 SELECT terms('chain'), dead('chain');
 SELECT message_id, receipt FROM queen.dequeue('chain', 1, '1 h') \gset
 BEGIN;
@@ -171,25 +171,25 @@ SELECT add('chain', 'rolled back');
 ROLLBACK TO s;
 SELECT add('chain', '4');
 SAVEPOINT s;
-SELECT queen.acknowledge(:'message_id', :'receipt');
+SELECT queen.complete(:'message_id', :'receipt');
 ROLLBACK TO s;
-SELECT queen.acknowledge_batch(ARRAY[:'message_id'::uuid], ARRAY[:'receipt'::uuid]);
+SELECT queen.complete_batch(ARRAY[:'message_id'::uuid], ARRAY[:'receipt'::uuid]);
 COMMIT;
 SELECT terms('chain');
 SELECT message_id, receipt FROM queen.dequeue('chain', 1, '1 h') \gset
 SELECT add('chain', '5', delay => '1 h');
-SELECT queen.acknowledge(:'message_id', :'receipt'), add('chain', 'duplicate', delay => '2 h');
+SELECT queen.complete(:'message_id', :'receipt'), add('chain', 'duplicate', delay => '2 h');
 SELECT terms('chain');
 -- also after its timeout, in the transaction that took it; in another, the job runs again instead
 SELECT add('slow chain', '1');
 BEGIN;
 SELECT message_id, receipt FROM queen.dequeue('slow chain', 1, '1 h') \gset
-SELECT grow_old('slow chain', '2 h'), add('slow chain', '2'), queen.acknowledge(:'message_id', :'receipt');
+SELECT grow_old('slow chain', '2 h'), add('slow chain', '2'), queen.complete(:'message_id', :'receipt');
 COMMIT;
 SELECT drain('slow chain'), add('slow chain', '3');
 SELECT message_id, receipt FROM queen.dequeue('slow chain', 1, '1 h') \gset
 SELECT grow_old('slow chain', '2 h');
-SELECT add('slow chain', '4', 'high'), queen.acknowledge(:'message_id', :'receipt');
+SELECT add('slow chain', '4', 'high'), queen.complete(:'message_id', :'receipt');
 SELECT drain('slow chain');
 -- also if the next run is late; a delay of 0 is none
 SELECT add('x4', '1');
@@ -215,8 +215,8 @@ SELECT (queen.schedule(q, 'k', '"timer"', delay => '-1 s')).verdict FROM unnest(
 SELECT queen.fire_timers() >= 0, drain('declared'), drain('guessed');
 SET queen.auto_create = off;
 SELECT attempts($$SELECT queen.declare_queue('declared', 'log')$$, $$SELECT queen.declare_queue('missing', 'work')$$,
-	$$SELECT queen.schedule_cron('declared', 'nightly', '@daily', '1', partition => 'p')$$);
+	$$SELECT queen.declare_cron('declared', 'nightly', '@daily', '1', partition => 'p')$$);
 RESET queen.auto_create;
 
-SELECT count(queen.drop_queue(queue)) > 0 FROM queen.list_queues() WHERE queue ~ '^([ep] |(x|s)[0-9]$|(chain|declared|guessed)$)';
+SELECT count(queen.drop_queue(queue)) > 0 FROM queen.describe_queues() WHERE queue ~ '^([ep] |(x|s)[0-9]$|(chain|declared|guessed)$)';
 CALL queen.maintain();

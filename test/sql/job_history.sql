@@ -25,7 +25,7 @@ $$;
 -- Complete so many jobs, each at its second attempt.
 CREATE FUNCTION finish(queue text, jobs integer) RETURNS bigint LANGUAGE sql AS $$
 	SELECT queen.enqueue_batch(queue, (SELECT jsonb_agg(jsonb_build_object('user', n)) FROM generate_series(1, jobs) n));
-	SELECT queen.reject(message_id, receipt, 'about ' || message::text) FROM queen.dequeue(queue, jobs, '1 h');
+	SELECT queen.retry(message_id, receipt, error => 'about ' || message::text) FROM queen.dequeue(queue, jobs, '1 h');
 	SELECT count(*) FROM (SELECT array_agg(message_id) i, array_agg(receipt) r, array_agg(message) m FROM queen.dequeue(queue, jobs, '1 h')) d,
 		queen.complete_batch(i, r, m) done WHERE done
 $$;
@@ -76,7 +76,7 @@ SELECT grow_old('jh ends', '20 h');
 CALL queen.maintain();
 SELECT kept('jh ends'), grow_old('jh ends', '10 days');
 CALL queen.maintain();
-SELECT kept('jh ends'), queen.purge_dead('jh ends');
+SELECT kept('jh ends'), queen.delete_dead('jh ends', before => 'infinity');
 CALL queen.maintain();
 SELECT kept('jh ends');
 
@@ -89,7 +89,7 @@ SELECT kept('jh many'), queen.configure('jh many', '{"keep_finished": "off"}') -
 CALL queen.maintain();
 SELECT kept('jh many'), kept('jh batch');
 SELECT count(queen.enqueue('jh many', '2'));
-SELECT queen.reject(message_id, receipt) FROM queen.dequeue('jh many');
+SELECT queen.retry(message_id, receipt) FROM queen.dequeue('jh many');
 SELECT queen.complete(message_id, receipt), kept('jh many') FROM queen.dequeue('jh many');
 
 -- A user's trigger sees each finished job. If it refuses an expired one, the others still expire.
@@ -123,7 +123,7 @@ SELECT kept('jh batch');
 SELECT count(*) FROM queen.enqueue_batch('jh batch', '[{"user": 7}, {"user": 8}, {"user": 7, "dead": true}]');
 SELECT count(CASE WHEN message ? 'dead' THEN queen.fail(message_id, receipt, 'about ' || message::text) ELSE queen.retry(message_id, receipt, '1 h', 'about ' || message::text) END)
 FROM queen.dequeue('jh batch', 3);
-SELECT queen.purge_dead('jh batch'), kept('jh batch');
+SELECT queen.delete_dead('jh batch', before => 'infinity'), kept('jh batch');
 CALL queen.erase('jh batch', containing => '{"user": 7}');
 SELECT kept('jh batch'), count(*) FROM tries WHERE queue = 'jh batch' AND error ~ ': 7\D';
 SELECT finish('jh batch', 500);
@@ -142,7 +142,7 @@ ROLLBACK;
 
 -- The history of a dropped queue can be erased until it is deleted.
 SELECT array_agg(queue_id) AS ids FROM queen.queues WHERE name LIKE 'jh %' \gset
-SELECT bool_and(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'jh %';
+SELECT bool_and(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'jh %';
 CALL queen.erase('jh life', key => 'k');
 SELECT * FROM queen.verify() WHERE item NOT IN ('segment', 'start');
 CALL queen.maintain();

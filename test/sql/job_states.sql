@@ -30,7 +30,7 @@ BEGIN
 				SELECT CASE WHEN duplicate THEN 'dropped' ELSE 'added' END INTO said
 				FROM queen.enqueue_many(q, format('[{"message": "new", "dedup_key": "k", "on_duplicate": "%s"}]', step)::jsonb);
 			WHEN 'take' THEN PERFORM queen.dequeue(q, 1, '1 h');
-			WHEN 'complete', 'reject', 'fail', 'requeue' THEN EXECUTE format('SELECT queen.%s(message_id, receipt) FROM queen.dequeue(%L)', step, q);
+			WHEN 'complete', 'retry', 'fail', 'requeue' THEN EXECUTE format('SELECT queen.%s(message_id, receipt) FROM queen.dequeue(%L)', step, q);
 			WHEN 'postpone' THEN PERFORM queen.postpone(message_id, receipt, '1 h') FROM queen.dequeue(q);
 			WHEN 'doom' THEN PERFORM queen.retry(message_id, receipt, '30 days') FROM queen.dequeue(q);
 			WHEN 'once' THEN PERFORM queen.configure(q, '{"max_delivery_attempts": 1}');
@@ -43,7 +43,7 @@ BEGIN
 			WHEN 'put_off' THEN PERFORM queen.run_job(q, id, '1 h');
 			WHEN 'run' THEN said := queen.run_job(q, id);
 			WHEN 'retry_dead', 'delete_dead' THEN EXECUTE format('SELECT queen.%s(%L, before => ''infinity'')', step, q);
-			WHEN 'redrive', 'purge_queue', 'drop_queue' THEN EXECUTE format('SELECT queen.%s(%L)', step, q);
+			WHEN 'purge_queue', 'drop_queue' THEN EXECUTE format('SELECT queen.%s(%L)', step, q);
 			WHEN 'rot' THEN UPDATE queen.dead_letters SET dead_at = dead_at - interval '1 year' WHERE queue = q;
 			WHEN 'look' THEN SELECT state || ' ' || attempts INTO said FROM queen.get_job(q, id);
 			WHEN 'drain' THEN
@@ -58,7 +58,7 @@ $$;
 CREATE TABLE states (n serial, state text, steps text);
 INSERT INTO states (state, steps) VALUES
 	('delayed', 'delay'), ('fired', 'delay hours fire'), ('ready', 'add'), ('requeued', 'add requeue'), ('running', 'add take'),
-	('timed out', 'add take hours'), ('retrying', 'add reject'), ('postponed', 'add postpone'), ('retrying too late', 'add doom'),
+	('timed out', 'add take hours'), ('retrying', 'add retry'), ('postponed', 'add postpone'), ('retrying too late', 'add doom'),
 	('cancelling', 'add take cancel'), ('cancelled, worker gone', 'add take cancel hours'), ('replacing', 'add take replace'),
 	('replaced, worker gone', 'add take replace hours'), ('exhausted', 'add once take hours'), ('expired', 'add days'),
 	('dead', 'add fail'), ('dead after a delay', 'delay hours fire fail'), ('dead, key used since', 'add fail drop complete'),
@@ -103,7 +103,7 @@ SELECT act('js 1.2', 'retry_dead drop');
 -- A job in a delay stands for a duplicate only if it starts in that one's time to live, or is hurried by it.
 SELECT act('js late ' || n, steps), queen.enqueue('js late ' || n, '"new"', priority, ttl::interval, dedup_key => 'k', on_duplicate => action) IS NOT NULL,
 	steps, priority, ttl, action, act('js late ' || n, 'drain')
-FROM (VALUES (1, 'add reject', 'medium', '50 min', 'drop'), (2, 'add reject', 'medium', '2 h', 'drop'), (3, 'add doom', 'high', NULL, 'drop'),
+FROM (VALUES (1, 'add retry', 'medium', '50 min', 'drop'), (2, 'add retry', 'medium', '2 h', 'drop'), (3, 'add doom', 'high', NULL, 'drop'),
 	(4, 'add doom', 'medium', '40 days', 'drop'), (5, 'add doom', 'medium', NULL, 'error'),
 	(6, 'add requeue put_off', 'medium', '50 min', 'drop')) v (n, steps, priority, ttl, action);
 -- A replacement does not renew the one requeue through which a job keeps its place.
@@ -133,12 +133,12 @@ SELECT act('js slip', 'drain');
 SELECT act('js slip', 'drop drain');
 
 -- Each way to end is recorded, once.
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'js %';
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'js %';
 CALL queen.maintain();
 CREATE TABLE ends AS SELECT steps FROM unnest(ARRAY[
-	'add complete', 'add fail', 'add once reject', 'add once take hours', 'add days', 'add cancel', 'delay cancel', 'add take cancel hours',
+	'add complete', 'add fail', 'add once retry', 'add once take hours', 'add days', 'add cancel', 'delay cancel', 'add take cancel hours',
 	'delay cancel_timer', 'add replace', 'delay replace', 'add take replace hours', 'add purge_queue', 'delay purge_queue', 'add drop_queue',
-	'add fail cancel', 'add fail delete_dead', 'add fail rot', 'add fail redrive complete', 'add fail run complete']) steps;
+	'add fail cancel', 'add fail delete_dead', 'add fail rot', 'add fail retry_dead complete', 'add fail run complete']) steps;
 \set ECHO none
 SET client_min_messages = debug1;
 SELECT format('DO $$BEGIN PERFORM act(%1$L, %1$L); END$$', steps), 'CALL queen.maintain()' FROM ends \gexec

@@ -56,4 +56,4 @@ SELECT regexp_replace(a, '\(\d+\)', '(last)') FROM attempt($$ SELECT queen.drop_
 ROLLBACK;
 SELECT queen.drop_queue('lastval');
 
-SELECT count(*) FROM queen.dequeue('lastval work', 1000, '1 h') d WHERE queen.acknowledge(d.message_id, d.receipt);
+SELECT count(*) FROM queen.dequeue('lastval work', 1000, '1 h') d WHERE queen.complete(d.message_id, d.receipt);

@@ -60,7 +60,7 @@ SELECT count(*) FROM (VALUES
 	(queen.enqueue('seen', '"first"')), (queen.enqueue('seen', '"keyed"', key => 'acme', headers => '{"queen_max_attempts": 7}')),
 	(queen.enqueue('seen', '"too old"', ttl => '1 h')), (queen.enqueue('seen', '"delayed"', 'low', delay => '5 h', key => 'acme')),
 	((queen.schedule('seen', 'reminder', '"timer"', delay => '6 h')).message_id)) v;
-SELECT verdict FROM queen.schedule_cron('seen', 'nightly', '@every 7h', '"cron"');
+SELECT verdict FROM queen.declare_cron('seen', 'nightly', '@every 7h', '"cron"');
 SELECT queen.cancel('seen', queen.enqueue('seen', '"cancelled"', delay => '1 h')::text);
 SELECT queen.cancel_job('seen', message_id) FROM job('seen', 'being cancelled') UNION ALL SELECT queen.cancel_job('seen', message_id) FROM job('seen', 'abandoned');
 SELECT count(grow_old(c)) FROM unnest('{timed out, abandoned, exhausted, overtaken, too old}'::text[]) c;
@@ -82,7 +82,7 @@ SELECT count(*) FROM queen.list_jobs('seen') l JOIN queen.messages m ON strpos(l
 -- The counts and the list of each state agree.
 SELECT c.*, (SELECT count(*) FROM queen.list_jobs('seen', c.state)), (SELECT count FROM queen.count_jobs('seen', c.state))
 FROM queen.count_jobs('seen') c;
-SELECT priority, ready, in_flight, exhausted, expired FROM queen.count_messages('seen');
+SELECT priority, state, count FROM unnest('{high, medium, low}'::text[]) priority, queen.count_jobs('seen', priority => priority) WHERE count > 0;
 SELECT l.message, f.place FROM queen.list_jobs('seen') l, queen.find('seen', l.message_id) f WHERE l.message <@ '["first", "delayed", "cron", "failed", "completed"]';
 
 -- ---- criteria ----

@@ -232,7 +232,7 @@ BEGIN
 		PERFORM queen.push(q, to_jsonb(n)) FROM unnest(ARRAY['nack all', 'nack some', 'nack rest', 'nack part', 'ack part', 'ack none', 'release']) q;
 		COMMIT;
 	END LOOP;
-	PERFORM queen.configure(queue, '{"retention": "2 h"}') FROM queen.list_queues() WHERE queue ~ '^(nack|ack|release)';
+	PERFORM queen.configure(queue, '{"retention": "2 h"}') FROM queen.describe_queues() WHERE queue ~ '^(nack|ack|release)';
 	INSERT INTO held SELECT DISTINCT queue, lease FROM unnest(ARRAY['nack all', 'nack some', 'nack rest', 'nack part', 'ack part', 'ack none', 'release']) q, queen.pop(q, max_messages => 5);
 END $$;
 SELECT queen.ack(lease, 0) FROM held WHERE queue = 'nack part';
@@ -293,12 +293,12 @@ SELECT wait_for_snapshots();
 CALL queen.maintain();
 SELECT * FROM rows_of('p');
 SELECT count(*) FROM queen.log_dropped;
-SELECT options ->> 'max_deliveries' AS max_deliveries FROM queen.list_queues() WHERE queue = 'p';
+SELECT options ->> 'max_deliveries' AS max_deliveries FROM queen.describe_queues() WHERE queue = 'p';
 
 -- drop: everything goes
 SELECT queen.drop_queue('p');
 SELECT queen.drop_queue('p') AS again, queen.purge_queue('p') AS again;
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'p';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'p';
 SELECT * FROM queen.pop('p', 'g');
 SELECT push_it('p', '"reborn"');
 SELECT msg_offset, message FROM queen.pop('p', 'other', auto_ack => true);

@@ -13,9 +13,9 @@ CREATE TABLE names AS SELECT n, name FROM unnest(ARRAY[
 -- As a queue's name, each is its own queue …
 SELECT count(queen.push(name, to_jsonb(name))) FROM names;
 SELECT n, name FROM names WHERE (SELECT array_agg(message) FROM queen.peek(name)) IS DISTINCT FROM ARRAY[to_jsonb(name)] ORDER BY n;
-SELECT n, name FROM names LEFT JOIN queen.list_queues() q ON q.queue = name WHERE q.queue IS NULL OR q.partitions <> 1 ORDER BY n;
+SELECT n, name FROM names LEFT JOIN queen.describe_queues() q ON q.queue = name WHERE q.queue IS NULL OR partition_count(name) <> 1 ORDER BY n;
 SELECT count(queen.configure(name, '{"lease_time": "1 minute"}')) FROM names;
-SELECT n, name FROM names LEFT JOIN queen.list_queues() q ON q.queue = name WHERE q.options ->> 'lease_time' <> '00:01:00' ORDER BY n;
+SELECT n, name FROM names LEFT JOIN queen.describe_queues() q ON q.queue = name WHERE q.options ->> 'lease_time' <> '00:01:00' ORDER BY n;
 -- … as a partition's, its own partition, sorted by bytes …
 SELECT count(queen.push('odd', to_jsonb(name), name)) FROM names;
 SELECT count(*), bool_and(message = to_jsonb(partition)) AS right_ones, bool_and(msg_offset = 0) AS first FROM take('odd', max_messages => 1000, max_partitions => 1000);

@@ -16,10 +16,8 @@ CREATE TABLE delivered AS SELECT message_id, receipt FROM queen.dequeue('jobs', 
 GRANT SELECT ON delivered TO PUBLIC;
 SELECT queen.grant_consumer('regress_queen_part', consumer_group => 'default');
 SET ROLE regress_queen_part;
-SELECT attempts($$SELECT queen.dequeue('jobs')$$, $$SELECT queen.count_messages('jobs')$$,
-	$$SELECT queen.acknowledge(message_id, receipt) FROM delivered$$, $$SELECT queen.requeue(message_id, receipt) FROM delivered$$,
-	$$SELECT queen.reject(message_id, receipt) FROM delivered$$, $$SELECT queen.change_visibility(message_id, receipt, '0') FROM delivered$$,
-	$$SELECT queen.acknowledge_batch(ARRAY[message_id], ARRAY[receipt]) FROM delivered$$, $$SELECT queen.notify_channel('jobs')$$);
+SELECT attempts($$SELECT queen.dequeue('jobs')$$, $$SELECT queen.requeue(message_id, receipt) FROM delivered$$,
+	$$SELECT queen.change_visibility(message_id, receipt, '0') FROM delivered$$, $$SELECT queen.notify_channel('jobs')$$);
 CALL queen.wait('jobs', timeout => '0');
 SELECT attempts($$SELECT queen.complete(message_id, receipt) FROM delivered$$, $$SELECT queen.retry(message_id, receipt) FROM delivered$$,
 	$$SELECT queen.postpone(message_id, receipt, '0') FROM delivered$$, $$SELECT queen.fail(message_id, receipt) FROM delivered$$,
@@ -31,7 +29,7 @@ CALL queen.wait_any('{jobs}', '{default}', '0');
 RESET ROLE;
 SELECT queen.grant_consumer('regress_queen_part', queue => 'jobs');
 SET ROLE regress_queen_part;
-SELECT queen.acknowledge(message_id, receipt) FROM delivered;
+SELECT queen.complete(message_id, receipt) FROM delivered;
 RESET ROLE;
 SELECT queen.revoke_consumer('regress_queen_part');
 

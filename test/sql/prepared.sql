@@ -96,7 +96,7 @@ SELECT queen.configure('prepared', '{}') IS NOT NULL;
 PREPARE TRANSACTION 'queen five';
 -- but looking does not
 BEGIN;
-SELECT count(*) FROM queen.list_queues() WHERE queue LIKE 'prepared%';
+SELECT count(*) FROM queen.describe_queues() WHERE queue LIKE 'prepared%';
 PREPARE TRANSACTION 'queen five';
 COMMIT PREPARED 'queen five';
 SELECT looked_at_again();
@@ -111,12 +111,12 @@ BEGIN;
 SELECT queen.cancel('prepared', 'k');
 PREPARE TRANSACTION 'queen six';
 BEGIN;
-SELECT s.verdict FROM queen.schedule_cron('prepared', 'k', '@hourly', '"rule"') s;
+SELECT s.verdict FROM queen.declare_cron('prepared', 'k', '@hourly', '"rule"') s;
 PREPARE TRANSACTION 'queen six';
 BEGIN;
 SELECT queen.unschedule_cron('prepared', 'k');
 PREPARE TRANSACTION 'queen six';
-SELECT queen.count_timers('prepared'), (SELECT count(*) FROM queen.list_crons('prepared')) AS rules;
+SELECT queen.count_timers('prepared'), (SELECT count(*) FROM queen.list_cron_rules('prepared')) AS rules;
 
 -- nor is a job added, ended or steered
 \set VERBOSITY sqlstate

@@ -32,16 +32,16 @@ $$;
 SELECT queen.create_queue('log', options => '{"record_producer": true}'), queen.create_queue('work', 'work', '{"record_producer": true}');
 SET ROLE regress_queen_sender;
 CALL send('log', 'work');
-SELECT verdict FROM queen.schedule_cron('log', 'rule', '@every 24h', '1', headers => '{"queen_producer": "boss"}');
+SELECT verdict FROM queen.declare_cron('log', 'rule', '@every 24h', '1', headers => '{"queen_producer": "boss"}');
 -- these queues do not exist yet
 CALL send('late log', 'late work');
-SELECT verdict FROM queen.schedule_cron('late log', 'rule', '@every 24h', '1', headers => '{"queen_producer": "boss", "a": 1}');
+SELECT verdict FROM queen.declare_cron('late log', 'rule', '@every 24h', '1', headers => '{"queen_producer": "boss", "a": 1}');
 RESET ROLE;
 SELECT count(queen.configure(q, '{"record_producer": true}')) FROM unnest('{late log, late work}'::text[]) q;
 SELECT count(*) > 0 FROM queen.fire_timers();
 SELECT * FROM producers('log', 'work');
 SELECT * FROM producers('late log', 'late work');
-SELECT q, c.headers FROM unnest('{log, late log}'::text[]) q, queen.list_crons(q) c;
+SELECT q, c.headers FROM unnest('{log, late log}'::text[]) q, queen.list_cron_rules(q) c;
 
 -- ---- the option counts from the next push on, also within a transaction ----
 SELECT queen.create_queue('switch');
@@ -56,7 +56,7 @@ SELECT count(queen.configure('switch', '{"record_producer": false}'));
 SELECT count(queen.push('switch', '5'));
 SELECT message, headers ->> 'queen_producer' = current_user FROM queen.list_messages('switch', order_by => 'oldest');
 
--- ---- a wrapper sends as its owner, and a redrive keeps the header ----
+-- ---- a wrapper sends as its owner, and retry_dead keeps the header ----
 CREATE FUNCTION wrapped() RETURNS uuid LANGUAGE sql SECURITY DEFINER AS $$ SELECT queen.push('log', '"wrapped"', 'w') $$;
 ALTER FUNCTION wrapped OWNER TO "regress_queen_""wrapper";
 SET ROLE regress_queen_sender;
@@ -64,9 +64,9 @@ SELECT count(wrapped());
 RESET ROLE;
 SELECT queen.subscribe('log', 'g');
 SELECT queen.skip('log', 'g', 'w');
-SELECT queen.redrive('log', consumer_group => 'g');
+SELECT queen.retry_dead('log', consumer_group => 'g');
 SELECT msg_offset, headers -> 'queen_producer' FROM queen.list_messages('log', partition => 'w');
 
-SELECT count(*) FROM queen.list_queues() WHERE queen.drop_queue(queue);
+SELECT count(*) FROM queen.describe_queues() WHERE queen.drop_queue(queue);
 DROP OWNED BY regress_queen_sender, "regress_queen_""wrapper";
 DROP ROLE regress_queen_sender, "regress_queen_""wrapper";

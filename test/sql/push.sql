@@ -51,7 +51,7 @@ SELECT stored('push batch', 'in a select list');
 SELECT count(*) FROM queen.push_batch('push empty', '[]');
 SELECT count(*) FROM queen.push_batch('push empty', '[]', headers => '[]');
 SELECT count(*) FROM queen.push_batch('push empty', '[]', headers => '{"h": 1}');
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'push empty';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'push empty';
 
 -- Bytes, among JSON messages of the same partition.
 SELECT count(queen.push_bytes('push bytes', b)) FROM (VALUES ('\x00'::bytea), (''), ('\xdeadbeef'), ('{"not": "json"}')) v(b);

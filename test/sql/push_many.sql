@@ -11,11 +11,11 @@ SELECT queen.push_many('at once', ARRAY['{"b": 1,  "a": [1.50]}', NULL, '"three"
 	payloads => '[7:11]={NULL, "\\x00ff", NULL, NULL, ""}') AS ids \gset
 SELECT array_position(:'ids', message_id) AS element, partition, msg_offset, message, payload, headers
 FROM unnest('{a, b, rest}'::text[]) p, queen.peek('at once', p) ORDER BY 1;
-SELECT array_dims(:'ids'::uuid[]), (SELECT partitions FROM queen.list_queues() WHERE queue = 'at once');
+SELECT array_dims(:'ids'::uuid[]), (SELECT partition_count(queue) AS partitions FROM queen.describe_queues() WHERE queue = 'at once');
 
 -- An empty batch creates nothing.
 SELECT queen.push_many('at once empty', '{}'), queen.push_many('at once empty', payloads => '{}', partitions => '{}', headers => '{}', dedup_keys => '{}');
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'at once empty';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'at once empty';
 
 -- All ways in share one order.
 BEGIN;
@@ -51,7 +51,7 @@ SELECT substring(error FROM '^\w+: \S+') AS error FROM unnest(ARRAY[
 	$$'{1, 2}', headers => '{NULL, h}'$$, $$'{1}', headers => ARRAY['{"a": 1e999999}']$$, $$'{1}', headers => ARRAY[repeat('{"a":', 100000)]$$,
 	$$'{1, two}', dedup_keys => '{a, a}'$$]) arguments,
 	LATERAL (SELECT attempt(format('SELECT queen.push_many(''at once bad'', %s)', arguments)) LIMIT 1) a (error);
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'at once bad';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'at once bad';
 
 -- A dedup_key holds within its partition: in the call, in the transaction, and against every other way in.
 SELECT queen.push('at once keys', '0', 'a', dedup_key => 'old') AS old \gset
@@ -98,11 +98,11 @@ SELECT place, msg_offset FROM queen.find('at once', (:'ids'::uuid[])[3]);
 SELECT * FROM take('at once', only_partition => 'read');
 SELECT queen.nack(lease(), dead => true);
 SELECT message, headers FROM queen.search_dead('at once', containing => '{"c": 1}');
-SELECT queen.redrive('at once');
+SELECT queen.retry_dead('at once', before => 'infinity');
 CALL queen.erase('at once', containing => '{"c": 3}') \gset
 SELECT stored('at once', 'read');
 CREATE TABLE exported AS SELECT string_agg(line, E'\n' ORDER BY n) AS lines FROM queen.export_queue('at once') WITH ORDINALITY e (line, n);
 SELECT count(*) > 0 AS imported FROM exported, queen.import_queue('at once copy', lines, new_ids => true);
 SELECT stored('at once copy', 'read'), stored('at once copy', 'a');
 
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'at once%';
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'at once%';

@@ -77,6 +77,6 @@ SELECT q, array_agg(length(payload)), bool_and(payload = noise(length(payload), 
 
 -- Many partitions in one transaction.
 SELECT count(queen.push('sizes partitions', to_jsonb(i), 'p' || i % 500)) FROM generate_series(0, 1499) i;
-SELECT partitions FROM queen.list_queues() WHERE queue = 'sizes partitions';
+SELECT partition_count(queue) AS partitions FROM queen.describe_queues() WHERE queue = 'sizes partitions';
 SELECT count(*), count(DISTINCT partition), bool_and(message = to_jsonb(msg_offset * 500 + substr(partition, 2)::int)) AS right_ones
 FROM queen.pop('sizes partitions', max_messages => 100000, max_partitions => 1000);

@@ -13,10 +13,10 @@ $$;
 -- Nothing is there before the commit, not even for the transaction itself; nothing is left of a rolled back one, no queue either.
 BEGIN;
 SELECT add('1');
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'txn';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'txn';
 SELECT count(*) FROM queen.pop('txn');
 ROLLBACK;
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'txn';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'txn';
 BEGIN;
 SELECT add('2');
 SELECT count(*) FROM queen.log_segments s JOIN queen.log_partitions p USING (partition_id) JOIN queen.queues q USING (log_id) WHERE q.name = 'txn';
@@ -68,14 +68,14 @@ ROLLBACK TO s2;
 SELECT add('b3', 'txn savepoint', 'b');
 COMMIT;
 SELECT stored('txn savepoint', 'a'), stored('txn savepoint', 'b');
-SELECT partitions FROM queen.list_queues() WHERE queue = 'txn savepoint';
+SELECT partition_count(queue) AS partitions FROM queen.describe_queues() WHERE queue = 'txn savepoint';
 -- A savepoint with the only push of a queue and partition.
 BEGIN;
 SAVEPOINT s;
 SELECT add('lost', 'txn nothing');
 ROLLBACK TO s;
 COMMIT;
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'txn nothing';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'txn nothing';
 
 -- More sub-transactions than the server keeps in memory: each third fails after its push, each sixth after an inner one.
 DO $$
@@ -151,7 +151,7 @@ END
 $$;
 SELECT partition, msg_offset, message FROM queen.pop('txn outbox', max_messages => 100, max_partitions => 100);
 INSERT INTO orders VALUES (8, 8), (9, -9);
-SELECT partitions FROM queen.list_queues() WHERE queue = 'txn outbox';
+SELECT partition_count(queue) AS partitions FROM queen.describe_queues() WHERE queue = 'txn outbox';
 COPY orders FROM stdin;
 20	20
 21	21
@@ -294,5 +294,5 @@ SELECT stored('txn tenants');
 SET queen.tenant = '11111111-1111-1111-1111-111111111111';
 SELECT stored('txn tenants');
 SET queen.tenant = '22222222-2222-2222-2222-222222222222';
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'txn tenants';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'txn tenants';
 RESET queen.tenant;

@@ -73,7 +73,6 @@ SELECT count(*) > 35 AS functions, count(*) FILTER (WHERE outcome(call(oid, 'ord
 	string_agg(routine, ' ') FILTER (WHERE outcome(call(oid, 'other')) IS DISTINCT FROM 'permission denied for queue "other"') AS not_refused,
 	string_agg(routine, ' ') FILTER (WHERE outcome(call(oid, 'none')) IS DISTINCT FROM 'permission denied for queue "none"') AS not_refused_where_there_is_none
 FROM named;
-SELECT queue FROM queen.list_queues();
 SELECT queue FROM queen.describe_queues();
 -- One forbidden queue in a list refuses the call.
 SELECT attempts($$SELECT queen.dequeue_any('{orders.none}')$$, $$SELECT queen.dequeue_any('{orders.none, none}')$$,
@@ -211,12 +210,12 @@ SELECT * FROM queen.list_grants() WHERE role = 'regress_queen_billing';
 -- A function that was granted by hand stays, for all queues, and is no right of more than that.
 CREATE ROLE regress_queen_hand;
 GRANT USAGE ON SCHEMA queen TO regress_queen_hand;
-GRANT EXECUTE ON FUNCTION queen.count_messages TO regress_queen_hand;
+GRANT EXECUTE ON FUNCTION queen.count_jobs TO regress_queen_hand;
 SELECT queen.grant_producer('regress_queen_hand', queue => 'orders');
 SELECT * FROM queen.list_grants() WHERE role = 'regress_queen_hand';
 SELECT queen.create_queue('jobs', 'work');
 SET ROLE regress_queen_hand;
-SELECT count(*) FROM queen.count_messages('jobs');
+SELECT count(*) FROM queen.count_jobs('jobs');
 SELECT attempt($$SELECT queen.push('other', '1')$$);
 RESET ROLE;
 SELECT attempt($$SELECT queen.grant_consumer('regress_queen_hand', queue => 'orders')$$);

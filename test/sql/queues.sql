@@ -1,11 +1,11 @@
--- Queues: create_queue, configure, list_queues, status.
+-- Queues: create_queue, configure, describe_queues, status.
 \getenv inputdir PG_ABS_SRCDIR
 \set topic queues
 \set helpers :inputdir /sql/helpers.inc
 \ir :helpers
 
 CREATE FUNCTION listed(pattern text) RETURNS TABLE (queue text, kind text, partitions bigint, options jsonb)
-LANGUAGE sql AS $$ SELECT l.queue, l.kind, l.partitions, l.options FROM queen.list_queues() l WHERE l.queue LIKE pattern $$;
+LANGUAGE sql AS $$ SELECT l.queue, l.kind, partition_count(l.queue), l.options FROM queen.describe_queues() l WHERE l.queue LIKE pattern $$;
 
 -- A queue without options has the defaults; making it again changes nothing.
 SELECT queen.create_queue('queues a');

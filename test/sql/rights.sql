@@ -11,7 +11,7 @@ GRANT USAGE ON SCHEMA test_rights TO PUBLIC;
 GRANT SELECT, INSERT, DELETE ON taken TO PUBLIC;
 
 -- A role with no rights: of no other function, table, view or sequence.
-SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace = 'queen'::regnamespace AND has_function_privilege('regress_queen_nobody', oid, 'EXECUTE') ORDER BY proname;
+SELECT p.oid::regprocedure FROM pg_proc p WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace) AND has_function_privilege('regress_queen_nobody', oid, 'EXECUTE') ORDER BY proname;
 SELECT c.oid::regclass FROM pg_class c WHERE relnamespace = 'queen'::regnamespace AND relkind IN ('r', 'v')
 	AND has_any_column_privilege('regress_queen_nobody', oid, 'SELECT, INSERT, UPDATE, REFERENCES');
 SELECT c.oid::regclass FROM pg_class c WHERE relnamespace = 'queen'::regnamespace AND relkind IN ('r', 'v')
@@ -23,9 +23,9 @@ SELECT has_schema_privilege('regress_queen_nobody', 'queen', 'USAGE, CREATE') AS
 CREATE VIEW rights AS
 WITH object AS (
 	SELECT 'schema' AS kind, nspname::text AS name, nspowner AS owner, coalesce(nspacl, acldefault('n', nspowner)) AS acl
-	FROM pg_namespace WHERE nspname = 'queen'
+	FROM pg_namespace WHERE nspname IN ('queen', 'queen_internal')
 	UNION ALL
-	SELECT 'routine', oid::regprocedure::text, proowner, coalesce(proacl, acldefault('f', proowner)) FROM pg_proc WHERE pronamespace = 'queen'::regnamespace
+	SELECT 'routine', oid::regprocedure::text, proowner, coalesce(proacl, acldefault('f', proowner)) FROM pg_proc WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace)
 	UNION ALL
 	SELECT CASE relkind WHEN 'S' THEN 'sequence' ELSE 'table' END, oid::regclass::text, relowner,
 		coalesce(relacl, acldefault(CASE relkind WHEN 'S' THEN 's' ELSE 'r' END::"char", relowner)) FROM pg_class WHERE relnamespace = 'queen'::regnamespace
@@ -43,17 +43,18 @@ SELECT queen.create_queue('rights');
 SET ROLE regress_queen_nobody;
 SELECT attempts(
 	$$SELECT queen.push('rights', '1')$$,
-	$$SELECT * FROM queen.list_queues()$$,
+	$$SELECT * FROM queen.describe_queues()$$,
 	$$SELECT * FROM queen.log_segments$$);
 RESET ROLE;
 
 -- The schema alone opens nothing.
 GRANT USAGE ON SCHEMA queen TO regress_queen_nobody, regress_queen_app;
+GRANT USAGE ON SCHEMA queen_internal TO regress_queen_nobody;
 SET ROLE regress_queen_nobody;
 SELECT attempts(
 	$$SELECT queen.create_queue('rights')$$,
 	$$SELECT queen.configure('rights', '{}')$$,
-	$$SELECT * FROM queen.list_queues()$$,
+	$$SELECT * FROM queen.describe_queues()$$,
 	$$SELECT * FROM queen.status()$$,
 	$$SELECT queen.push('rights', '1')$$,
 	$$SELECT queen.push_batch('rights', '[1]')$$,
@@ -72,9 +73,9 @@ SELECT attempts(
 	$$SELECT queen.seek_to_end('rights', 'g')$$,
 	$$SELECT queen.pause('rights')$$,
 	$$SELECT queen.resume('rights')$$,
-	$$SELECT * FROM queen.list_dead('rights')$$,
-	$$SELECT queen.purge_dead('rights')$$,
-	$$SELECT queen.redrive('rights')$$,
+	$$SELECT * FROM queen.search_dead('rights')$$,
+	$$SELECT queen.delete_dead('rights', before => 'infinity')$$,
+	$$SELECT queen.retry_dead('rights', before => 'infinity')$$,
 	$$SELECT * FROM queen.find('rights', gen_random_uuid())$$,
 	$$SELECT queen.schedule('rights', 'k', '1', delay => '1 s')$$,
 	$$SELECT queen.cancel('rights', 'k')$$,
@@ -94,9 +95,9 @@ SELECT attempts(
 	$$SELECT * FROM queen.list_rights()$$,
 	$$SELECT queen.grant_admin('regress_queen_nobody')$$,
 	$$SELECT queen.revoke_admin('regress_queen_app')$$,
-	$$SELECT queen.change_rights('regress_queen_nobody', 'admin', true)$$,
-	$$SELECT * FROM queen.stat_blocked()$$,
-	$$SELECT * FROM queen.stat_queue_states()$$,
+	$$SELECT queen_internal.change_rights('regress_queen_nobody', 'admin', true)$$,
+	$$SELECT * FROM queen_internal.stat_blocked()$$,
+	$$SELECT * FROM queen_internal.stat_queue_states()$$,
 	$$SELECT * FROM queen.stat_group_states()$$,
 	$$SELECT * FROM queen.finished_jobs$$,
 	$$SELECT * FROM queen.job_attempts$$,
@@ -178,7 +179,7 @@ DROP OWNED BY regress_queen_nobody, regress_queen_app;
 
 -- queen.list_rights() is what the grants go by: it names every routine once, and nothing else.
 SELECT coalesce(p.oid::regprocedure::text, routine) AS in_one_only FROM pg_proc p FULL JOIN queen.list_rights() ON routine = proname
-WHERE (p.oid IS NULL OR pronamespace = 'queen'::regnamespace) AND (p.oid IS NULL OR routine IS NULL);
+WHERE (p.oid IS NULL OR pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace)) AND (p.oid IS NULL OR routine IS NULL);
 SELECT routine FROM queen.list_rights() GROUP BY routine HAVING count(*) > 1;
 SELECT right_of, string_agg(routine, ' ' ORDER BY routine COLLATE "C") FROM queen.list_rights() GROUP BY right_of ORDER BY 1;
 
@@ -193,7 +194,7 @@ CREATE VIEW given AS SELECT grantee, kind, count(*), string_agg(DISTINCT privile
 FROM rights WHERE grantee LIKE '%regress_queen%' GROUP BY grantee, kind;
 SELECT queen.grant_producer('regress_queen_producer'), queen.grant_consumer('regress_queen_consumer'), queen.grant_admin('regress_queen Ad"min, x');
 SELECT * FROM given ORDER BY grantee COLLATE "C", kind;
-SELECT routine, right_of FROM pg_proc p JOIN queen.list_rights() ON routine = proname WHERE pronamespace = 'queen'::regnamespace
+SELECT routine, right_of FROM pg_proc p JOIN queen.list_rights() ON routine = proname WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace)
 	AND has_function_privilege('regress_queen Ad"min, x', p.oid, 'EXECUTE') <> (right_of <> 'owner') ORDER BY routine COLLATE "C";
 -- Twice is once.
 SELECT queen.grant_producer('regress_queen_producer');
@@ -230,7 +231,6 @@ SELECT attempts(
 	$$SELECT queen.seek('rights given', 'g', 0)$$,
 	$$SELECT queen.pause('rights given')$$,
 	$$SELECT queen.purge_queue('rights given')$$,
-	$$SELECT * FROM queen.list_queues()$$,
 	$$CALL queen.maintain()$$);
 -- A producer follows and cancels a job by its id; a consumer lists and ends jobs; the rest is an admin's.
 SET ROLE regress_queen_producer;
@@ -257,7 +257,7 @@ SELECT queen.purge_queue('rights given'), queen.configure('rights given', '{}') 
 SELECT count(*) > 0 AS ok FROM queen.status();
 CALL queen.maintain();
 SELECT attempts(
-	$$SELECT * FROM queen.stat_timers()$$,
+	$$SELECT * FROM queen_internal.stat_timers()$$,
 	$$SELECT * FROM queen.pg_stat_queen_timers$$,
 	$$SELECT * FROM queen.dead_letters$$,
 	$$SELECT queen.grant_admin('regress_queen_nobody')$$);
@@ -265,11 +265,11 @@ RESET ROLE;
 DROP FUNCTION pg_temp.wrapped();
 
 -- Whoever may call the function but does not own the extension learns that GRANT would do nothing.
-GRANT EXECUTE ON FUNCTION queen.grant_producer, queen.change_rights TO :admin;
+GRANT EXECUTE ON FUNCTION queen.grant_producer, queen_internal.change_rights TO :admin;
 SET ROLE :admin;
 SELECT attempt($$SELECT queen.grant_producer('regress_queen_nobody')$$);
 RESET ROLE;
-REVOKE EXECUTE ON FUNCTION queen.grant_producer, queen.change_rights FROM :admin;
+REVOKE EXECUTE ON FUNCTION queen.grant_producer, queen_internal.change_rights FROM :admin;
 
 -- The schema stays as long as a routine does; an admin less the producer's right; a role that has both.
 SELECT queen.grant_consumer('regress_queen_producer'), queen.revoke_producer('regress_queen_producer');

@@ -7,13 +7,13 @@
 -- "priority: ready/in flight" of a queue, and in how many rows; whether a recount says the same, of all queues.
 CREATE FUNCTION counted(queue text) RETURNS text LANGUAGE sql AS $$
 	SELECT coalesce(string_agg(format('%s: %s/%s', priority, ready, in_flight), ', ' ORDER BY priority DESC), 'none') || ' in ' || coalesce(sum(n), 0)
-		|| CASE WHEN EXISTS (SELECT FROM queen.rollup_drift()) THEN ', wrong' ELSE '' END
+		|| CASE WHEN EXISTS (SELECT FROM queen_internal.rollup_drift()) THEN ', wrong' ELSE '' END
 	FROM (SELECT s.priority, sum(s.ready_count) AS ready, sum(s.in_flight_count) AS in_flight, count(*) AS n
 		FROM queen.queue_priority_state_shard s JOIN queen.queues q USING (log_id) WHERE q.name = counted.queue GROUP BY s.priority) p
 $$;
 CREATE FUNCTION drift() RETURNS SETOF text LANGUAGE sql AS $$
 	SELECT format('%s priority %s shard %s: %s/%s', q.name, d.priority, d.shard, d.ready, d.in_flight)
-	FROM queen.rollup_drift() d LEFT JOIN queen.queues q USING (log_id) ORDER BY 1
+	FROM queen_internal.rollup_drift() d LEFT JOIN queen.queues q USING (log_id) ORDER BY 1
 $$;
 CREATE TABLE held (message jsonb, message_id uuid, receipt uuid);
 CREATE FUNCTION dequeued(queue text, n int DEFAULT 1) RETURNS bigint LANGUAGE sql AS $$
@@ -23,7 +23,7 @@ CREATE FUNCTION acked(n int) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE gone bigint;
 BEGIN
 	WITH h AS (DELETE FROM held WHERE message_id IN (SELECT message_id FROM held LIMIT n) RETURNING message_id, receipt)
-	SELECT count(*) FILTER (WHERE queen.acknowledge(message_id, receipt)) INTO gone FROM h;
+	SELECT count(*) FILTER (WHERE queen.complete(message_id, receipt)) INTO gone FROM h;
 	RETURN gone;
 END $$;
 -- as SQL writes them: a row that the checks let in
@@ -47,16 +47,16 @@ SELECT acked(2), counted('rollup q');
 SELECT counted('rollup q');
 -- a receipt that is held longer, a rejection, and a second delivery move nothing …
 SELECT count(queen.change_visibility(message_id, receipt, '1 h')) FROM held;
-SELECT bool_and(queen.reject(message_id, receipt)) FROM held;
+SELECT bool_and(queen.retry(message_id, receipt)) FROM held;
 DELETE FROM held;
 SELECT changes AS before FROM queen.queue_priority_state_shard s JOIN queen.queues q USING (log_id) WHERE q.name = 'rollup q' AND priority = 2 \gset
 SELECT dequeued('rollup q');
 SELECT changes - :before AS changes, counted('rollup q') FROM queen.queue_priority_state_shard s JOIN queen.queues q USING (log_id) WHERE q.name = 'rollup q' AND priority = 2;
 -- … and the last one is a burial
-SELECT bool_and(queen.reject(message_id, receipt)) FROM held;
+SELECT bool_and(queen.retry(message_id, receipt)) FROM held;
 DELETE FROM held;
 SELECT counted('rollup q'), count(*) FROM queen.dead_letters WHERE queue = 'rollup q' GROUP BY 1;
-SELECT queen.redrive('rollup q'), counted('rollup q');
+SELECT queen.retry_dead('rollup q', before => 'infinity'), counted('rollup q');
 SELECT counted('rollup q');
 
 -- A transaction that takes what it has put: nothing is written of what comes to nothing.
@@ -246,7 +246,7 @@ DECLARE
 BEGIN
 	FOR i IN 1 .. 3 LOOP
 		CALL damage();
-		is_queues := queen.rollup_mend(log);
+		is_queues := queen_internal.rollup_mend(log);
 	END LOOP;
 END $$;
 SELECT drift();
@@ -258,7 +258,7 @@ DECLARE
 BEGIN
 	FOR i IN 1 .. 2 LOOP
 		BEGIN
-			is_queues := queen.rollup_mend(log);
+			is_queues := queen_internal.rollup_mend(log);
 			IF i = 1 THEN
 				RAISE EXCEPTION 'back';
 			END IF;
@@ -274,7 +274,7 @@ SELECT counted('rollup q');
 -- … or half gone: what is changed next begins at nothing, and is mended
 DELETE FROM queen.queue_priority_state_shard WHERE log_id = :log_id;
 SELECT count(queen.enqueue('rollup q', '1'));
-SELECT count(*) FROM queen.rollup_drift() WHERE log_id = :log_id;
+SELECT count(*) FROM queen_internal.rollup_drift() WHERE log_id = :log_id;
 SELECT DISTINCT item, problem, repaired FROM queen.verify(repair => true) WHERE item = 'counts' ORDER BY problem;
 SELECT counted('rollup q');
 SELECT item, problem FROM queen.verify() WHERE item = 'counts';
@@ -312,14 +312,14 @@ SELECT queen.drop_queue('rollup deep');
 SELECT attempts(
 	$$SELECT queen.rollup_rebuild('rollup none')$$,
 	$$SELECT queen.rollup_rebuild('')$$,
-	$$SELECT queen.counted()$$);
+	$$SELECT queen_internal.counted()$$);
 \set VERBOSITY sqlstate
 UPDATE queen.queue_priority_state_shard SET in_flight_count = -1;
 \set VERBOSITY default
 SELECT queen.create_queue('rollup log');
 SELECT attempt($$SELECT queen.rollup_rebuild('rollup log')$$);
 CREATE TABLE other (LIKE queen.messages);
-CREATE TRIGGER counted AFTER INSERT ON other FOR EACH STATEMENT EXECUTE FUNCTION queen.counted();
+CREATE TRIGGER counted AFTER INSERT ON other FOR EACH STATEMENT EXECUTE FUNCTION queen_internal.counted();
 SELECT attempt($$INSERT INTO other SELECT * FROM queen.messages$$);
 
 -- Two phases.

@@ -7,7 +7,7 @@
 \pset tuples_only on
 \set SHOW_CONTEXT never
 SET queen.tenant = '51195000-0000-4000-8000-000000000002';
-CREATE VIEW letters AS SELECT consumer_group, partition, msg_offset, message, attempts, error FROM queen.list_dead('q');
+CREATE VIEW letters AS SELECT consumer_group, partition, msg_offset, message, attempts, error FROM queen.search_dead('q');
 
 -- ---- a message that waits for its retry ----
 SELECT queen.create_queue('q', options => CASE WHEN :'preloaded' THEN '{"max_in_flight": 1}'::jsonb ELSE '{}' END), queen.subscribe('q', 'default'), queen.subscribe('q', 'other');
@@ -31,7 +31,7 @@ SELECT * FROM take('q', only_partition => 'a', auto_ack => true);
 CALL queen.erase('q', partition => 'a', containing => '3');
 SELECT queen.skip('q', 'default', 'a'), queen.skip('q', 'default', 'a'), queen.skip('q', 'other', 'a');
 TABLE letters;
-SELECT queen.redrive('q', 'other', to_group_only => true);
+SELECT queen.retry_dead('q', consumer_group => 'other');
 SELECT queen.skip('q', 'default', 'a');
 SELECT queen.subscribe('q', 'late', to_json(clock_timestamp()) #>> '{}');
 SELECT queen.skip('q', 'late', 'b');
@@ -64,17 +64,17 @@ SET LOCAL ROLE regress_queen_skipper;
 SELECT queen.skip('q', 'default', 'b');
 ROLLBACK;
 
--- ---- the idempotency key stays through redrives ----
+-- ---- the idempotency key stays when dead letters are retried ----
 CREATE TABLE seen (kind text, message_id uuid, headers jsonb);
 SELECT queen.push('log', '1', headers => '{"mine": 1}') AS pushed, queen.enqueue('w', '1') AS enqueued \gset
 SELECT $$
 	INSERT INTO seen SELECT 'log', message_id, headers FROM queen.pop('log') WHERE queen.nack(lease, dead => true) = 'dead';
-	INSERT INTO seen SELECT 'work', message_id, headers FROM queen.dequeue('w') WHERE queen.reject(message_id, receipt) IS NOT NULL;
-	SELECT queen.redrive('log'), queen.redrive('w')$$ AS fail_and_redrive \gset
-:fail_and_redrive;
-:fail_and_redrive;
-:fail_and_redrive;
-:fail_and_redrive;
+	INSERT INTO seen SELECT 'work', message_id, headers FROM queen.dequeue('w') WHERE queen.retry(message_id, receipt) IS NOT NULL;
+	SELECT queen.retry_dead('log', before => 'infinity'), queen.retry_dead('w', before => 'infinity')$$ AS fail_and_retry \gset
+:fail_and_retry;
+:fail_and_retry;
+:fail_and_retry;
+:fail_and_retry;
 SELECT kind, count(DISTINCT message_id), bool_and(queen.idempotency_key(message_id, headers) = CASE kind WHEN 'log' THEN :'pushed'::uuid ELSE :'enqueued' END)
 FROM seen GROUP BY kind ORDER BY kind;
 -- other messages that carry these headers, or anything under that name, keep their own key
@@ -83,4 +83,4 @@ FROM gen_random_uuid() id, (SELECT headers FROM seen UNION ALL VALUES ('1'::json
 -- erase finds the last copy by the first id
 CALL queen.erase('w', ARRAY[:'enqueued'::uuid]);
 
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues();
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues();

@@ -55,7 +55,7 @@ SAVEPOINT a;
 SELECT push_some('empty', 1, 3000);
 ROLLBACK TO a;
 COMMIT;
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'empty';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'empty';
 BEGIN;
 SAVEPOINT a;
 SELECT push_some('little', 5, 3000);
@@ -99,7 +99,7 @@ SELECT push_some('full', 11, 20);
 COMMIT;
 \set VERBOSITY default
 RESET temp_file_limit;
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'full';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'full';
 
 -- what is out of range
 SELECT left(attempt, 6) AS sqlstate FROM attempt($$ SET queen.push_buffer_size = '1kB' $$);

@@ -21,8 +21,13 @@ $$;
 -- Work queues that are shown otherwise than they are counted.
 CREATE FUNCTION wrong() RETURNS TABLE (queue text, priority text, shown text, counted text) LANGUAGE sql AS $$
 	SELECT v.queue, v.priority, format('%s/%s/%s/%s', v.ready, v.in_flight, v.exhausted, v.expired), format('%s/%s/%s/%s', c.ready, c.in_flight, c.exhausted, c.expired)
-	FROM queen.pg_stat_queen_queues v, queen.count_messages(v.queue) c
-	WHERE v.kind = 'work' AND c.priority = v.priority AND v.tenant = '00000000-0000-0000-0000-000000000000'
+	FROM queen.pg_stat_queen_queues v, LATERAL (
+		SELECT count(*) FILTER (WHERE j.state = 'ready') AS ready, count(*) FILTER (WHERE j.state IN ('running', 'retrying', 'scheduled')) AS in_flight,
+			count(*) FILTER (WHERE j.state = 'dead') AS exhausted, count(*) FILTER (WHERE j.state = 'expired') AS expired,
+			min(j.enqueued_at) FILTER (WHERE j.state = 'ready') AS oldest_at
+		FROM queen.messages m JOIN queen.queues q USING (log_id), queen.get_job(v.queue, m.message_id) j
+		WHERE q.queue_id = v.queue_id AND j.priority = v.priority) c
+	WHERE v.kind = 'work' AND v.priority IS NOT NULL AND v.tenant = '00000000-0000-0000-0000-000000000000'
 		AND ((v.ready, v.in_flight, v.exhausted, v.expired) <> (c.ready, c.in_flight, c.exhausted, c.expired)
 			OR v.messages <> c.ready + c.in_flight + c.exhausted + c.expired
 			OR abs(v.oldest_ready_age - coalesce(extract(epoch FROM v.collected_at - c.oldest_at), 0)) > 0.001)
@@ -54,7 +59,7 @@ SELECT count(*) FROM queen.dequeue('state w', 2, '1 h');
 SELECT count(*) FROM queen.dequeue('state w', 1, '6 h');
 SELECT later('state w', '2 h');
 SELECT count(queen.enqueue('state w', '1', 'low')) FROM generate_series(1, 3);
-SELECT bool_and(queen.reject(message_id, receipt)) FROM queen.dequeue('state w', 1);
+SELECT bool_and(queen.retry(message_id, receipt)) FROM queen.dequeue('state w', 1);
 SELECT collected();
 SELECT shown('state w');
 SELECT * FROM wrong();
@@ -79,7 +84,7 @@ SELECT shown('state w');
 SELECT shown('state deep');
 SELECT * FROM wrong();
 -- what is dead at the beginning of the indexes is no message
-SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('state deep', 700);
+SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('state deep', 700);
 SELECT count(*) FROM queen.dequeue('state deep', 100);
 SELECT later('state deep', '80 min');
 SELECT collected();
@@ -94,14 +99,14 @@ SELECT queen.drop_queue('state deep');
 -- Dead letters and timers, of either kind and of each priority.
 SELECT count(*) FROM queen.dequeue('state w', 50);
 SELECT queen.schedule('state w', 'a', '1', delay => '1 h', priority => 'low') IS NULL, queen.schedule('state w', 'b', '1', delay => '1 h') IS NULL,
-	queen.push('state l', '1', delay => '1 h') IS NULL, queen.schedule_cron('state l', 'c', '0 0 1 1 *', '1') IS NULL;
+	queen.push('state l', '1', delay => '1 h') IS NULL, queen.declare_cron('state l', 'c', '0 0 1 1 *', '1') IS NULL;
 -- of a timer that found no queue, and so had none when it died: it is of the one that has its name
 INSERT INTO queen.dead_letters (dead_id, tenant, queue_id, queue, kind, message_id, message, attempts, enqueued_at, dead_at, priority)
 SELECT -i, '00000000-0000-0000-0000-000000000000', 0, 'state w', 'work', gen_random_uuid(), '1', 1, now(), now(), 3 FROM generate_series(1, 2) i;
 SELECT collected();
 SELECT shown('state w');
 SELECT shown('state l');
-SELECT queen.purge_dead('state w');
+SELECT queen.delete_dead('state w', before => 'infinity');
 
 -- Logs: without a group all that is retained; with groups each of them, and of the queue the one that has most to do.
 SELECT count(queen.push('state l', to_jsonb(i), partition => 'p' || i % 4)) FROM generate_series(1, 40) i;

@@ -58,7 +58,7 @@ CREATE VIEW states AS SELECT unnest('{timer,delayed,postponed,ready,running,retr
 SELECT fill('sj all');
 BEGIN;
 SELECT state, queen.cancel_job('sj all', id(state), force => true) FROM states;
-SELECT queen.acknowledge(message_id, receipt) FROM held;
+SELECT queen.complete(message_id, receipt) FROM held;
 ROLLBACK;
 SELECT rest('sj all');
 SELECT state, queen.cancel_job('sj all', id(state)) FROM states;
@@ -66,7 +66,7 @@ SELECT rest('sj all'), history('sj all');
 -- Their dedup keys are free, even that of the job that is still running.
 SELECT state, queen.enqueue('sj all', '"new"', dedup_key => state) <> id(state) FROM states;
 -- Its worker learns of it at the next heartbeat, which ends the job.
-SELECT queen.change_visibility(message_id, receipt, '1 h') IS NULL, queen.acknowledge(message_id, receipt) FROM held;
+SELECT queen.change_visibility(message_id, receipt, '1 h') IS NULL, queen.complete(message_id, receipt) FROM held;
 SELECT rest('sj all'), history('sj all');
 SELECT queen.cancel_job('sj all', id('running')), queen.run_job('sj all', id('ready'));
 
@@ -84,8 +84,8 @@ BEGIN
 	RETURN format('%s, %s, then %s', verdict, answer, grab('sj running'));
 END
 $$;
-SELECT cancel_running('acknowledge', 'queen.acknowledge(message_id, receipt)');
-SELECT cancel_running('reject', 'queen.reject(message_id, receipt)');
+SELECT cancel_running('complete', 'queen.complete(message_id, receipt)');
+SELECT cancel_running('retry at once', 'queen.retry(message_id, receipt)');
 SELECT cancel_running('requeue', 'queen.requeue(message_id, receipt)');
 SELECT cancel_running('retry', $$queen.retry(message_id, receipt, '1 h')$$);
 SELECT cancel_running('postpone', $$queen.postpone(message_id, receipt, '1 h')$$);
@@ -116,7 +116,7 @@ SAVEPOINT s;
 SELECT queen.cancel_job('sj force', id('twice'), force => true), grab('sj force');
 SELECT state, attempts, attempt_history -> 0 ->> 'outcome' FROM queen.get_job('sj force', id('twice'));
 ROLLBACK TO s;
-SELECT queen.acknowledge(message_id, receipt) FROM held;
+SELECT queen.complete(message_id, receipt) FROM held;
 SELECT grab('sj force');
 COMMIT;
 
@@ -177,7 +177,7 @@ SELECT count(queen.create_queue('sj window', 'work', '{"dedup_until": "window", 
 SELECT put('sj window', 'first', dedup_key => 'k'), grab('sj window');
 SELECT queen.fail(message_id, receipt, 'no'), queen.run_job('sj window', message_id) FROM held;
 SELECT grab('sj window');
-SELECT queen.acknowledge(message_id, receipt), queen.enqueue('sj window', '2', dedup_key => 'k') = message_id FROM held;
+SELECT queen.complete(message_id, receipt), queen.enqueue('sj window', '2', dedup_key => 'k') = message_id FROM held;
 
 -- So it is with a job that has ended, but still awaits its burial.
 SELECT count(queen.create_queue('sj ended', 'work', '{"max_delivery_attempts": 1}'));
@@ -227,10 +227,10 @@ SELECT hours FROM occurrence;
 SELECT queen.cancel_jobs('sj cron', 'scheduled');
 SELECT hours FROM occurrence;
 -- A changed rule starts anew.
-SELECT next_at < :'first' FROM queen.schedule_cron('sj cron', 'rule', '@every 50h', '"cron"');
+SELECT next_at < :'first' FROM queen.declare_cron('sj cron', 'rule', '@every 50h', '"cron"');
 
 -- A purge takes delayed jobs and their dedup keys along, but neither timers with keys nor rules, nor anything of a log.
-SELECT fill('sj purge'), count(queen.schedule_cron('sj purge', 'rule', '@every 100h', '1'));
+SELECT fill('sj purge'), count(queen.declare_cron('sj purge', 'rule', '@every 100h', '1'));
 SELECT count(queen.create_queue('sj purge log')), count(queen.push('sj purge log', '1', delay => '1 h'));
 SELECT queen.purge_queue('sj purge'), queen.purge_queue('sj purge log'), rest('sj purge log');
 SELECT state, timer_key FROM queen.list_jobs('sj purge');
@@ -241,7 +241,7 @@ SELECT count(queen.create_queue('sj timeout', 'work', '{"retry_delay": 0}')), pu
 SELECT leases_end('sj timeout');
 SELECT state, last_error FROM queen.get_job('sj timeout', id('slow'));
 SELECT grab('sj timeout');
-SELECT queen.reject(message_id, receipt, 'no') FROM held;
+SELECT queen.retry(message_id, receipt, error => 'no') FROM held;
 SELECT grab('sj timeout'), leases_end('sj timeout');
 SELECT last_error FROM queen.list_jobs('sj timeout', error => 'timed out');
 SELECT q, state, count FROM unnest('{sj timeout,sj cron}'::text[]) q, queen.count_jobs(q, 'dead, completed');

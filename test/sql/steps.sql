@@ -38,11 +38,14 @@ SELECT complete('j');
 
 -- a new step restarts attempts and backoff, but only with the option, and not when it is saved already
 SELECT queen.declare_queue('s.attempts', 'work', '{"max_delivery_attempts": 3, "retry_delay_base": "1 h", "retry_delay_max": "1 day", "retry_jitter": 0}') IS NULL;
-SELECT flow('s.attempts', '{"j": {}}'), start('s.attempts'), retry('j'), again('j'), save('j', 'plain'), retry('j');
-SELECT again('j'), save_with('j', 'page', NULL, '{"reset_attempts": true}'), (job('j')).attempts, retry('j');
+SELECT flow('s.attempts', '{"j": {}}'), start('s.attempts'), retry('j'), again('j'), save_with('j', 'plain', NULL, '{"reset_attempts": false}'), retry('j');
+SELECT again('j'), save('j', 'page'), (job('j')).attempts, retry('j');
 SELECT again('j'), save_with('j', 'page', NULL, '{"reset_attempts": true}'), retry('j'), again('j'), retry('j');
 SELECT again('j'), retry('j'), again('j'), complete('j');
 SELECT flow('s.attempts', '{"once": {"max_attempts": 1}}'), start('s.attempts'), save_with('once', 'page', NULL, '{"reset_attempts": true}'), retry('once');
+
+-- a saved failure is no progress, so the backoff goes on
+SELECT flow('s.attempts', '{"k": {}}'), start('s.attempts'), retry('k'), again('k'), save_with('k', 'ship', NULL, '{"failure": 1}'), retry('k');
 
 -- failures stand beside their step, and only a dead job forgets them
 SELECT flow('s.1', '{"j": {}}'), start('s.1'), save_with('j', 'ship', '"out"', '{"failure": 1}'), save_with('j', 'ship', '"twice"', '{"failure": 1}');
@@ -74,9 +77,9 @@ SELECT await('j', 'approval', '1 day', :'others'), state('j'), start('s.1');
 SELECT await('j', 'approval', '1 day', '{"also": [{"step": "nap", "timeout": "1 h"}, {"step": "kids"}]}'), start('s.kids'), state('j'), complete('kid'), state('j');
 SELECT start('s.1'), await('j', 'approval', '1 day', '{"also": [{"step": "nap", "timeout": "1 h"}]}'), grow_old('j', '2 h'), start('s.1');
 SELECT await('j', 'nap', NULL, '{"also": [{"step": "late", "timeout": "1 h"}]}'), await('j', 'late', NULL, '{"wait": false}');
--- the next wait is for its own name again, unless it asks for any
-SELECT await('j', 'approval'), signal('j', 'unknown'), state('j'), queen.run_job('s.1', id('j')), start('s.1');
-SELECT await('j', 'old name', NULL, '{"wake_on": "any"}'), signal('j', 'new name'), state('j'), start('s.1');
+-- any signal wakes a job, unless its wait asks for its own name
+SELECT await('j', 'approval', NULL, '{"wake_on": "step"}'), signal('j', 'unknown'), state('j'), queen.run_job('s.1', id('j')), start('s.1');
+SELECT await('j', 'old name'), signal('j', 'new name'), state('j'), start('s.1');
 
 -- the loss of a child buries only a job that waits for it
 SELECT flow('s.lost', '{"p": {}}'), start('s.lost'), children('p', 'kids', '{"kid": {"queue": "s.kids"}}', '{"on_failure": "wait"}');

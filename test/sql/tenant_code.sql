@@ -23,7 +23,7 @@ $$;
 ALTER FUNCTION outbox() OWNER TO regress_queen_ta;
 CREATE TRIGGER outbox AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION outbox();
 INSERT INTO orders VALUES (1);
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'outbox';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'outbox';
 SET queen.tenant = :'a';
 SELECT stored('outbox');
 SET queen.tenant = :'b';
@@ -52,9 +52,9 @@ SELECT stored('outbox');
 
 -- Other tests count what is there of all tenants.
 RESET queen.require_tenant;
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues();
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues();
 SET queen.tenant = :'a';
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues();
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues();
 RESET queen.tenant;
 SELECT queen.drop_queue('outbox');
 DROP OWNED BY regress_queen_ta CASCADE;

@@ -11,18 +11,18 @@ SET queen.tenant = :'a';
 SELECT queen.create_queue('tenants', options => '{"lease_time": "1 minute"}');
 SELECT count(queen.push('tenants', to_jsonb('a ' || i))) FROM generate_series(0, 2) i;
 SET queen.tenant = :'b';
-SELECT count(*) FROM queen.list_queues();
+SELECT count(*) FROM queen.describe_queues();
 SELECT count(*) FROM queen.pop('tenants');
 SELECT attempts(
 	$$SELECT * FROM queen.peek('tenants')$$,
 	$$SELECT queen.configure('tenants', '{"max_deliveries": 1}')$$);
 SELECT count(queen.push('tenants', '"b 0"'));
-SELECT queue, partitions, options ->> 'lease_time' AS lease_time FROM queen.list_queues();
+SELECT queue, partition_count(queue) AS partitions, options ->> 'lease_time' AS lease_time FROM queen.describe_queues();
 SELECT stored('tenants');
 SELECT item, state FROM queen.status() WHERE item IN ('tenant', 'queues');
 SELECT message FROM queen.pop('tenants', max_messages => 10);
 SET queen.tenant = :'a';
-SELECT queue, partitions, options ->> 'lease_time' AS lease_time FROM queen.list_queues();
+SELECT queue, partition_count(queue) AS partitions, options ->> 'lease_time' AS lease_time FROM queen.describe_queues();
 SELECT stored('tenants');
 SELECT message FROM take('tenants', max_messages => 10);
 
@@ -73,7 +73,7 @@ SELECT consumer_group, paused, lag, leased FROM queen.list_groups('tenants');
 -- Emptied and dropped by one tenant, the other's queue of that name is what it was.
 SET queen.tenant = :'b';
 SELECT queen.resume('tenants'), queen.purge_queue('tenants'), stored('tenants'), queen.drop_queue('tenants');
-SELECT count(*) FROM queen.list_queues();
+SELECT count(*) FROM queen.describe_queues();
 SELECT queen.drop_queue('tenants'), queen.purge_queue('tenants'), count(*) FROM queen.pop('tenants');
 SELECT attempts(
 	$$SELECT queen.subscribe('tenants', 'b')$$,
@@ -89,7 +89,7 @@ SELECT stored('tenants');
 SELECT consumer_group, paused, lag, leased FROM queen.list_groups('tenants');
 RESET queen.tenant;
 SELECT attempt('SELECT queen.ack(lease())');
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'tenants';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'tenants';
 SET queen.tenant = :'a';
 SELECT queen.ack(lease(), 0);
 
@@ -172,12 +172,12 @@ RESET ROLE;
 SELECT current_database() AS database, current_user AS owner \gset
 \c :database regress_queen_tenant
 SET search_path = test_tenants;
-SELECT queue FROM queen.list_queues();
+SELECT queue FROM queen.describe_queues();
 SELECT stored('tenants');
 SELECT attempts(
 	$$SET queen.tenant = 'bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb'$$,
 	$$SELECT set_config('queen.tenant', 'bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb', true)$$);
-SELECT queue FROM queen.list_queues();
+SELECT queue FROM queen.describe_queues();
 \c :database regress_queen_serves
 SET search_path = test_tenants;
 SET queen.tenant = 'bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb';
@@ -207,7 +207,7 @@ SELECT attempts(
 	$$SELECT queen.enqueue('third', '1')$$,
 	$$SELECT queen.enqueue('third', '1', delay => '1 h')$$,
 	$$SELECT queen.schedule('third', 'k', '1', delay => '1 h')$$,
-	$$SELECT queen.schedule_cron('third', 'k', '@hourly', '1')$$,
+	$$SELECT queen.declare_cron('third', 'k', '@hourly', '1')$$,
 	$$SELECT queen.enqueue_bytes('third', 'x')$$,
 	$$SELECT queen.enqueue_many('third', '[{"message": 1, "delay": 9999}]')$$,
 	$$SELECT queen.schedule_bytes('third', 'k', 'x', delay => '1 h')$$,

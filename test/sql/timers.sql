@@ -20,7 +20,7 @@ $$;
 
 -- Schedule: the queue need not be there, and is not made.
 SELECT verdict('timers', 'a', '"first"');
-SELECT count(*) FROM queen.list_queues();
+SELECT count(*) FROM queen.describe_queues();
 SELECT * FROM timer('timers', 'a');
 -- The same key again: all of it is new but created_at; keep leaves it.
 CREATE TABLE before AS SELECT * FROM queen.peek_timer('timers', 'a');
@@ -86,7 +86,7 @@ COMMIT;
 CREATE TABLE promised AS SELECT s.* FROM queen.schedule('timers', 'now', '{"n": 1}', delay => '0', partition => 'p', headers => '{"h": "x"}') s;
 SELECT place, partition, msg_offset FROM promised, queen.find('timers', message_id);
 SELECT queen.fire_timers();
-SELECT queue, partitions FROM queen.list_queues();
+SELECT queue, partition_count(queue) AS partitions FROM queen.describe_queues();
 SELECT m.message, m.headers, m.message_id = p.message_id AS promised, m.enqueued_at > :'began' AS fresh FROM queen.peek('timers', 'p') m, promised p;
 SELECT place, partition, msg_offset FROM promised, queen.find('timers', message_id);
 SELECT stored('timers');
@@ -185,8 +185,8 @@ SELECT * FROM fail_once_more('timers none', 'a');
 SELECT timer_key, attempts FROM queen.list_timers('timers none');
 SELECT tenant = current_setting('queen.tenant')::uuid AS its_tenant, queue_id, queue, partition, timer_key, consumer_group, msg_offset, message, attempts, error FROM queen.dead_letters WHERE queue LIKE 'timers%' ORDER BY timer_key;
 SELECT * FROM fail_once_more('timers none', 'b');
--- The dead are found; redrive makes messages of them, once there is a queue.
-SELECT attempts('SELECT * FROM queen.list_dead(''timers none'')', 'SELECT queen.redrive(''timers none'')');
+-- The dead are found; retry_dead makes messages of them, once there is a queue.
+SELECT attempts('SELECT * FROM queen.search_dead(''timers none'')', 'SELECT queen.retry_dead(''timers none'', before => ''infinity'')');
 SELECT item, problem FROM queen.verify() WHERE item IN ('timer', 'dead letters');
 SELECT d.message, f.place, f.partition, f.consumer_group, f.dead_id = d.dead_id AS it FROM queen.dead_letters d, LATERAL (SELECT * FROM queen.find('timers none', d.message_id)) f WHERE d.queue = 'timers none' ORDER BY 1;
 SELECT message_id AS dead_message FROM queen.dead_letters WHERE queue = 'timers none' AND timer_key = 'b' \gset
@@ -195,32 +195,32 @@ SELECT count(*) FROM queen.find('timers none', :'dead_message', 'q');
 SELECT attempt(format('SELECT queen.find(''timers none 2'', %L)', :'dead_message'));
 SET queen.tenant = 'dddddddd-dddd-dddd-dddd-dddddddddddd';
 SELECT attempt(format('SELECT queen.find(''timers none'', %L)', :'dead_message'));
-SELECT attempts('SELECT * FROM queen.list_dead(''timers none'')', 'SELECT queen.purge_dead(''timers none'')');
+SELECT attempts('SELECT * FROM queen.search_dead(''timers none'')', 'SELECT queen.delete_dead(''timers none'', before => ''infinity'')');
 SELECT queen.create_queue('timers none');
-SELECT count(*) FROM queen.list_dead('timers none');
+SELECT count(*) FROM queen.search_dead('timers none');
 SELECT count(*) FROM queen.find('timers none', :'dead_message');
-SELECT queen.purge_dead('timers none'), queen.redrive('timers none'), queen.drop_queue('timers none');
+SELECT queen.delete_dead('timers none', before => 'infinity'), queen.retry_dead('timers none', before => 'infinity'), queen.drop_queue('timers none');
 SET queen.tenant = 'eeeeeeee-eeee-eeee-eeee-eeeeeeeeeeee';
 SELECT queen.create_queue('timers none');
 SELECT d.message, f.place, f.partition, f.consumer_group FROM queen.dead_letters d, LATERAL (SELECT * FROM queen.find('timers none', d.message_id)) f WHERE d.queue = 'timers none' ORDER BY 1;
-SELECT partition, timer_key, consumer_group, msg_offset, message, attempts, enqueued_at < dead_at AS scheduled_before FROM queen.list_dead('timers none') ORDER BY timer_key;
--- Between letters of its own, page by page, by ids, by group.
+SELECT partition, timer_key, consumer_group, msg_offset, message, attempts, enqueued_at < dead_at AS scheduled_before FROM queen.search_dead('timers none') ORDER BY timer_key;
+-- Between letters of its own, page by page, by content, by group.
 SELECT count(queen.push('timers none', '"own"'));
 SELECT queen.nack(lease, dead => true) FROM queen.pop('timers none', 'g');
 UPDATE queen.dead_letters SET dead_id = dead_id + 1000000 WHERE queue = 'timers none' AND timer_key = 'b';
 WITH RECURSIVE pages AS (
-	SELECT * FROM (SELECT dead_id, message FROM queen.list_dead('timers none', max_rows => 1)) first
+	SELECT * FROM (SELECT resume_after, message FROM queen.search_dead('timers none', max_rows => 1)) first
 	UNION ALL
-	SELECT l.dead_id, l.message FROM pages p, LATERAL (SELECT * FROM queen.list_dead('timers none', after_id => p.dead_id, max_rows => 1)) l)
+	SELECT l.resume_after, l.message FROM pages p, LATERAL (SELECT * FROM queen.search_dead('timers none', after => p.resume_after, max_rows => 1)) l)
 SELECT message FROM pages;
-SELECT message FROM queen.list_dead('timers none');
-SELECT message FROM queen.list_dead('timers none', 'g');
+SELECT message FROM queen.search_dead('timers none');
+SELECT message FROM queen.search_dead('timers none', consumer_group => 'g');
 BEGIN;
-SELECT queen.purge_dead('timers none', 'g'), queen.purge_dead('timers none', dead_ids => (SELECT array_agg(dead_id) FROM queen.list_dead('timers none') WHERE timer_key = 'b')), queen.purge_dead('timers none', dead_ids => '{0}'), queen.purge_dead('timers none', before => '1999-01-01');
-SELECT message FROM queen.list_dead('timers none');
+SELECT queen.delete_dead('timers none', consumer_group => 'g'), queen.delete_dead('timers none', containing => (SELECT message FROM queen.search_dead('timers none') WHERE timer_key = 'b')), queen.delete_dead('timers none', containing => '"none"'), queen.delete_dead('timers none', before => '1999-01-01');
+SELECT message FROM queen.search_dead('timers none');
 ROLLBACK;
-SELECT queen.redrive('timers none', 'g'), queen.redrive('timers none', max_rows => 1), queen.redrive('timers none', dead_ids => ARRAY[0, dead_id]) FROM queen.list_dead('timers none') WHERE timer_key = 'b';
-SELECT queen.redrive('timers none');
+SELECT queen.retry_dead('timers none', consumer_group => 'g'), queen.retry_dead('timers none', before => 'infinity', max_rows => 1), queen.retry_dead('timers none', containing => message) FROM queen.search_dead('timers none') WHERE timer_key = 'b';
+SELECT queen.retry_dead('timers none', before => 'infinity');
 SELECT message, (headers -> 'queen_redriven') - '{message_id,first_message_id,new_message_id}'::text[] AS redriven FROM unnest('{Default,p}'::text[]) p, queen.peek('timers none', p);
 RESET queen.auto_create;
 SELECT queen.drop_queue('timers none');
@@ -243,18 +243,18 @@ SELECT queen.drop_queue('timers none');
 SET queen.tenant = 'eeeeeeee-eeee-eeee-eeee-eeeeeeeeeeee';
 SELECT queen.drop_queue('timers none'), queen.drop_queue('timers none'), queen.count_timers('timers none');
 SELECT queue FROM queen.dead_letters WHERE queue LIKE 'timers none%';
-SELECT attempt('SELECT * FROM queen.list_dead(''timers none'')');
+SELECT attempt('SELECT * FROM queen.search_dead(''timers none'')');
 RESET queen.auto_create;
--- Redrive makes the queue as a push would, if anything is to go there.
-SELECT queen.redrive('timers none 2', 'g'), queen.redrive('timers none 2', dead_ids => '{0}');
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'timers none 2';
+-- retry_dead makes the queue as a push would, if anything is to go there.
+SELECT queen.retry_dead('timers none 2', consumer_group => 'g');
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'timers none 2';
 BEGIN;
-SELECT queen.redrive('timers none 2', max_rows => 1), queen.redrive('timers none 2');
+SELECT queen.retry_dead('timers none 2', before => 'infinity', max_rows => 1), queen.retry_dead('timers none 2', before => 'infinity');
 ROLLBACK;
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'timers none 2';
-SELECT queen.redrive('timers none 2'), queen.redrive('timers none 2');
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'timers none 2';
+SELECT queen.retry_dead('timers none 2', before => 'infinity'), queen.retry_dead('timers none 2', before => 'infinity');
 SELECT stored('timers none 2');
-SELECT attempt('SELECT queen.redrive(''timers none 3'')');
+SELECT attempt('SELECT queen.retry_dead(''timers none 3'', before => ''infinity'')');
 -- A queue that was born behind the death takes such letters along, too, and its option says how long they are kept.
 CREATE FUNCTION letters() RETURNS TABLE (queue text, message jsonb) LANGUAGE sql AS $$ SELECT queue, message FROM queen.dead_letters WHERE queue LIKE 'timers none%' ORDER BY dead_id $$;
 INSERT INTO queen.dead_letters (dead_id, tenant, queue_id, queue, kind, partition, message_id, message, attempts, enqueued_at, dead_at, timer_key)
@@ -262,7 +262,7 @@ SELECT nextval('queen.dead_ids'), current_setting('queen.tenant')::uuid, 0, q, '
 SELECT queen.create_queue('timers none 3', options => '{"dead_retention": "5 days"}'), queen.create_queue('timers none 4', options => '{"dead_retention": "off"}');
 CALL queen.maintain();
 SELECT * FROM letters();
-SELECT queen.drop_queue('timers none 2'), queen.drop_queue('timers none 3'), queen.purge_dead('timers none 4');
+SELECT queen.drop_queue('timers none 2'), queen.drop_queue('timers none 3'), queen.delete_dead('timers none 4', before => 'infinity');
 SELECT * FROM letters();
 SELECT queen.drop_queue('timers none 4');
 
@@ -390,7 +390,7 @@ SELECT count(*) FROM queen.lag('timers work', 'default');
 SELECT count(*) FROM queen.list_groups('timers work');
 SELECT queen.configure('timers work', '{"completed_retention": "1 s"}') IS NOT NULL;
 CALL queen.maintain();
-SELECT queen.redrive('timers work');
+SELECT queen.retry_dead('timers work', before => 'infinity');
 SELECT queen.purge_queue('timers work');
 CALL queen.maintain();
 SELECT pg_stat_force_next_flush();

@@ -15,7 +15,7 @@ SELECT count(*) FROM queen.push_batch('traced', '[9, 10]', headers => '[{"c": 3}
 SELECT verdict FROM queen.schedule('traced', 'later', '11', delay => '0 s');
 SELECT count(queen.enqueue('traced_work', '12')), count(queen.enqueue('traced_work', '13', delay => '1 ms'));
 -- a rule's messages have no operation that causes them
-SELECT verdict FROM queen.schedule_cron('traced', 'rule', '@every 24h', '14');
+SELECT verdict FROM queen.declare_cron('traced', 'rule', '@every 24h', '14');
 
 -- the setting of the transaction that pushes counts, not that of the commit
 BEGIN;
@@ -31,8 +31,8 @@ SELECT pg_sleep(0.01);
 SELECT count(*) > 0 AS fired FROM queen.fire_timers();
 SELECT coalesce(message::text, payload::text) AS message, headers
 FROM queen.pop('traced', 'tracing', max_messages => 100, auto_ack => true) ORDER BY msg_offset;
-SELECT message, headers, queen.acknowledge(message_id, receipt) FROM queen.dequeue('traced_work', 10, '1 h') ORDER BY message;
-SELECT headers FROM queen.list_crons('traced');
+SELECT message, headers, queen.complete(message_id, receipt) FROM queen.dequeue('traced_work', 10, '1 h') ORDER BY message;
+SELECT headers FROM queen.list_cron_rules('traced');
 
 -- The values are a request's. An invalid traceparent is ignored with its tracestate, and a later version is understood.
 CREATE FUNCTION sent(traceparent text, tracestate text, own jsonb DEFAULT NULL) RETURNS jsonb LANGUAGE sql AS $$

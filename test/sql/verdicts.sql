@@ -15,7 +15,7 @@ CREATE FUNCTION grow_old(of_queue text, by interval) RETURNS void LANGUAGE sql A
 	FROM jobs j WHERE j.queue = of_queue AND j.message_id = m.message_id
 $$;
 CREATE FUNCTION dead(queue text) RETURNS text LANGUAGE sql AS $$
-	SELECT string_agg(format('%s after %s: %s', message, attempts, error), ', ' ORDER BY message) FROM queen.list_dead(queue)
+	SELECT string_agg(format('%s after %s: %s', message, attempts, error), ', ' ORDER BY message) FROM queen.search_dead(queue)
 $$;
 CREATE FUNCTION taken(queue text) RETURNS text LANGUAGE sql AS $$
 	SELECT coalesce(string_agg(format('%s/%s', message, attempt), ' '), '-') FROM queen.dequeue(queue, 10, '1 h')
@@ -41,7 +41,7 @@ DO $$ BEGIN
 		ASSERT FOUND;
 	END LOOP;
 END $$;
-SELECT queen.postpone(message_id, receipt, '30 days'), queen.acknowledge(message_id, receipt), ends_in((job(queue)).visible_at, '720 h')
+SELECT queen.postpone(message_id, receipt, '30 days'), queen.complete(message_id, receipt), ends_in((job(queue)).visible_at, '720 h')
 FROM queen.dequeue('vd postpone');
 SELECT grow_old('vd postpone', '29 days'), taken('vd postpone');
 CALL queen.maintain();
@@ -108,14 +108,14 @@ SELECT count(queen.create_queue('vd most', 'work', '{"max_delivery_attempts": 2,
 SELECT count(queen.enqueue('vd most', most, headers => jsonb_build_object('queen_max_attempts', most)))
 FROM jsonb_array_elements('[1, 4, 0, -1, 3.5, "5", null, [6]]') most;
 SELECT count(queen.enqueue('vd most', '"huge"', headers => '{"queen_max_attempts": 1e400}'));
-SELECT count(queen.reject(message_id, receipt, 'no')) FROM generate_series(1, 30) i, queen.dequeue('vd most', 10 + 0 * i);
+SELECT count(queen.retry(message_id, receipt, error => 'no')) FROM generate_series(1, 30) i, queen.dequeue('vd most', 10 + 0 * i);
 SELECT dead('vd most'), (job('vd most')).message;
 -- also when leases run out: in the counts, for a dequeue and for the cleanup
 SELECT count(queen.create_queue(q, 'work', '{"max_delivery_attempts": 1}')), count(queen.enqueue(q, '2', headers => '{"queen_max_attempts": 2}'))
 FROM unnest('{vd more}'::text[]) q;
 SELECT count(queen.enqueue(q, '1', headers => '{"queen_max_attempts": 1}')) FROM unnest('{vd less, vd old}'::text[]) q;
 SELECT q, taken(q), grow_old(q, '2 h') FROM unnest('{vd more, vd less, vd old}'::text[]) q;
-SELECT q, ready, exhausted FROM unnest('{vd more, vd less}'::text[]) q, queen.count_messages(q) WHERE priority = 'medium';
+SELECT q, state, count FROM unnest('{vd more, vd less}'::text[]) q, queen.count_jobs(q) WHERE count > 0;
 SELECT count(*) FROM queen.collect();
 SELECT queue, ready, exhausted FROM queen.pg_stat_queen_queues WHERE queue IN ('vd more', 'vd less') AND priority = 'medium' ORDER BY 1;
 SELECT q, taken(q), dead(q) FROM unnest('{vd more, vd less}'::text[]) q;
@@ -131,7 +131,7 @@ DECLARE
 BEGIN
 	PERFORM queen.create_queue(queue, 'work', options || '{"keep_finished": "1 day"}'), queen.enqueue(queue, '1');
 	LOOP
-		PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(queue, 1, '1 h');
+		PERFORM queen.retry(message_id, receipt) FROM queen.dequeue(queue, 1, '1 h');
 		ASSERT FOUND;
 		EXIT WHEN (job(queue)).visible_at IS NULL;
 		SELECT max(ended_at) INTO began FROM queen.job_attempts WHERE message_id = (job(queue)).message_id;
@@ -162,4 +162,4 @@ SELECT attempts(
 SELECT queen.complete(:id, :id), queen.retry(:id, :id), queen.postpone(:id, :id, '1 s'), queen.fail(:id, :id);
 
 SELECT * FROM queen.verify() WHERE item NOT IN ('segment', 'start');
-SELECT bool_and(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'vd %';
+SELECT bool_and(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'vd %';

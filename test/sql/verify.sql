@@ -134,9 +134,9 @@ SELECT problem, repaired FROM queen.verify(true) v WHERE (item, object) NOT IN (
 SELECT log_start = 9223372036854775807 AS marked FROM queen.log_starts JOIN mine ON partition_id = p;
 ROLLBACK;
 -- A repair looks again: what is there by now is left alone.
-SELECT queen.verify_mend('partition', p, 0) AS partition_with_messages, queen.verify_mend('groups', q, 0) AS groups_of_a_queue,
+SELECT queen_internal.verify_mend('partition', p, 0) AS partition_with_messages, queen_internal.verify_mend('groups', q, 0) AS groups_of_a_queue,
 	(SELECT count(*) FROM queen.log_dropped d WHERE d.partition_id = p) AS filed, (SELECT count(*) FROM queen.log_groups WHERE queue_id = q) AS groups FROM mine;
-SELECT attempts('SELECT queen.verify_mend(NULL, 1, 1)', 'SELECT queen.verify_mend(''cursors'', NULL, 1)');
+SELECT attempts('SELECT queen_internal.verify_mend(NULL, 1, 1)', 'SELECT queen_internal.verify_mend(''cursors'', NULL, 1)');
 -- Sequences that are behind, as where another tool than pg_dump has copied the rows.
 SELECT count(queen.enqueue('verify work', '1')) FROM generate_series(1, 2);
 SELECT count(setval(('queen.' || s)::regclass, 1, false)) FROM unnest('{queue_ids,partition_ids,group_ids,message_orders}'::text[]) s;

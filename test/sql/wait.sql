@@ -35,7 +35,7 @@ CALL queen.wait('wait', partition => '');
 -- Neither a queue nor a group that is not there is made.
 CALL queen.wait('wait', timeout => '0');
 CALL queen.wait('wait', timeout => '10 ms');
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'wait';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'wait';
 SELECT queen.create_queue('wait');
 CALL queen.wait('wait', timeout => '0');
 SELECT consumer_group FROM queen.list_groups('wait');
@@ -69,7 +69,7 @@ SELECT queen.pause('wait work');
 CALL queen.wait('wait work', timeout => '10 ms');
 SELECT queen.resume('wait work');
 CALL queen.wait('wait work');
-SELECT attempt, queen.acknowledge(message_id, receipt) FROM queen.dequeue('wait work');
+SELECT attempt, queen.complete(message_id, receipt) FROM queen.dequeue('wait work');
 CALL queen.wait('wait work', timeout => '10 ms');
 CALL queen.wait('wait work', partition => 'p');
 

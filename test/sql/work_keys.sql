@@ -40,12 +40,12 @@ SELECT count(*) FROM queen.dequeue('k_turns', 10000, '1 h');
 SELECT queen.create_queue('k_later', 'work', '{"max_delivery_attempts": 1}');
 SELECT count(queen.enqueue('k_later', '1', key => 'a"', headers => '{"x": 1}', deliver_at => '2000-01-01'));
 SELECT verdict FROM queen.schedule('k_later', 't', '2', '2000-01-01', key => 'b');
-SELECT verdict FROM queen.schedule_cron('k_later', 'r', '@every 1000h', '3', key => 'c');
-SELECT headers FROM queen.list_crons('k_later');
+SELECT verdict FROM queen.declare_cron('k_later', 'r', '@every 1000h', '3', key => 'c');
+SELECT headers FROM queen.list_cron_rules('k_later');
 SELECT queen.fire_timers() >= 0;
 SELECT next('k_later');
-SELECT bool_and(queen.reject(message_id, receipt)) FROM held;
-SELECT queen.redrive('k_later');
+SELECT bool_and(queen.retry(message_id, receipt)) FROM held;
+SELECT queen.retry_dead('k_later', before => 'infinity');
 SELECT count(DISTINCT key_hash) FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'k_later';
 SELECT next('k_later');
 -- so do the messages of a rule, which is made due here
@@ -59,9 +59,9 @@ SELECT queen.create_queue('k_back', 'work', '{"retry_delay": 0}');
 SELECT count(*) FROM queen.enqueue_batch('k_back', '[1, 2, 3]', key => 'a');
 SELECT next('k_back', 2);
 SELECT queen.requeue_batch(array_agg(message_id), array_agg(receipt)) FROM held;
-SELECT queen.requeue(message_id, receipt), queen.acknowledge(message_id, receipt) FROM held;
+SELECT queen.requeue(message_id, receipt), queen.complete(message_id, receipt) FROM held;
 SELECT next('k_back', 1);
-SELECT attempt, queen.reject(message_id, receipt) FROM held;
+SELECT attempt, queen.retry(message_id, receipt) FROM held;
 SELECT next('k_back', 1);
 SELECT attempt, queen.requeue(message_id, receipt) FROM held;
 SELECT message, attempt FROM queen.dequeue('k_back', 3);
@@ -76,7 +76,7 @@ $$;
 -- until it is done
 SELECT add('k_done', '1'), add('k_done', '2'), next('k_done'), add('k_done', '3');
 SELECT attempt($$SELECT add('k_done', '4', 'error')$$);
-SELECT queen.acknowledge(message_id, receipt), add('k_done', '5') FROM held;
+SELECT queen.complete(message_id, receipt), add('k_done', '5') FROM held;
 -- a replacement takes the position of a waiting message, and is added beside a running one
 SELECT count(queen.enqueue('k_done', '6')), add('k_done', '7', 'replace');
 SELECT next('k_done', 1), add('k_done', '8', 'replace'), next('k_done');
@@ -97,16 +97,16 @@ SELECT add('k_fired', '2'), next('k_fired');
 -- for a window, unless the message dies or is purged
 SELECT queen.create_queue('k_window', 'work', '{"dedup_until": "window", "dedup_window": "1 h", "max_delivery_attempts": 1}');
 SELECT add('k_window', '1'), next('k_window');
-SELECT queen.reject(message_id, receipt), queen.purge_dead('k_window'), add('k_window', '2') FROM held;
+SELECT queen.retry(message_id, receipt), queen.delete_dead('k_window', before => 'infinity'), add('k_window', '2') FROM held;
 SELECT next('k_window');
-SELECT queen.acknowledge(message_id, receipt), add('k_window', '3') FROM held;
+SELECT queen.complete(message_id, receipt), add('k_window', '3') FROM held;
 UPDATE queen.job_keys SET enqueued_at = enqueued_at - interval '1 h';
 SELECT add('k_window', '4'), queen.purge_queue('k_window'), add('k_window', '5');
 -- within a batch
 SELECT count(DISTINCT id) FROM queen.enqueue_batch('k_batch', '[1, 2, 3, 4]', dedup_keys => '["a", "a", null, "b"]') id;
 SELECT count(*) FROM queen.enqueue_batch('k_batch', '[5, 6]', dedup_keys => '["b", "b"]', on_duplicate => 'replace');
 SELECT next('k_batch');
-SELECT bool_and(queen.acknowledge(message_id, receipt)) FROM held;
+SELECT bool_and(queen.complete(message_id, receipt)) FROM held;
 -- the clean-up keeps the keys that still reject duplicates
 CALL queen.maintain();
 SELECT DISTINCT name FROM queen.job_keys LEFT JOIN queen.queues USING (log_id) ORDER BY name;
@@ -156,9 +156,9 @@ SELECT attempts(
 	$$SELECT queen.enqueue_batch('k_done', '[1, 2]', keys => '["a"]')$$,
 	$$SELECT queen.enqueue_batch('k_done', '[1]', keys => '[7]')$$,
 	$$SELECT queen.schedule('k_log', 't', '1', delay => '1 h', key => 'a')$$,
-	$$SELECT queen.schedule_cron('k_log', 't', '@daily', '1', key => 'a')$$,
+	$$SELECT queen.declare_cron('k_log', 't', '@daily', '1', key => 'a')$$,
 	$$SELECT queen.configure('k_done', '{"dedup_until": "never"}')$$,
 	$$SELECT queen.configure('k_done', '{"max_in_flight": 0}')$$);
-SELECT count(*) FROM queen.rollup_drift();
-SELECT count(*) FILTER (WHERE queen.drop_queue(queue)) FROM queen.list_queues() WHERE starts_with(queue, 'k_');
+SELECT count(*) FROM queen_internal.rollup_drift();
+SELECT count(*) FILTER (WHERE queen.drop_queue(queue)) FROM queen.describe_queues() WHERE starts_with(queue, 'k_');
 CALL queen.maintain();

@@ -83,4 +83,4 @@ DROP ROLE regress_wd;
 SELECT attempts($$SELECT declare('{"source": []}')$$, $$SELECT declare('{"sources": [{"queue": "wd bad", "options": {"time_limit": -1}}]}')$$,
 	$$SELECT declare('{"defaults": {"work": {"message_ttl": 60}}}')$$, $$SELECT declare('{"cron": {"rules": []}}')$$,
 	$$SELECT declare('{"cron": {"prefix": "a"}}')$$, $$SELECT declare('{"cron": {"prefix": "a", "rules": [{"queue": "wd bad", "name": "a", "cron": "x"}]}}')$$);
-SELECT string_agg(queue, ', ' ORDER BY queue), count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'wd %';
+SELECT string_agg(queue, ', ' ORDER BY queue), count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'wd %';

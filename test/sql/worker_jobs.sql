@@ -59,7 +59,7 @@ SELECT work('wj spelt');
 SELECT queen.worker_report(worker(), format(E' [\n{}, null, 1, [{"id": 1}], {"error": {"a": "]"}} ,\t{ %s : %s,\r\n"lease":%s, "outcome": "retry", "outcome" :"fail", "delay": null,"error":%s\n} ] ',
 	'"\u0069d"', upper((delivery -> 'id')::text), replace((delivery -> 'lease')::text, '-', ''), to_json('"}], \" \'::text))::json) -> 'answers'
 FROM held WHERE delivery ->> 'queue' = 'wj spelt';
-SELECT error FROM queen.list_dead('wj spelt');
+SELECT error FROM queen.search_dead('wj spelt');
 SELECT queen.worker_report(worker(), reports) -> 'answers' FROM unnest(ARRAY[' null ', '[ ]']::json[]) reports;
 
 -- What an end sends commits with it, once, and may reuse the job's dedup key.
@@ -81,7 +81,7 @@ SELECT jobs('wj framework');
 SELECT work('wj framework');
 SELECT new.delivery -> 'id' = old.delivery -> 'id', new.delivery ->> 'priority', new.delivery ->> 'headers' FROM held old, held new WHERE (old.name, new.name) = ('1', '11');
 SELECT report('{"on": 11, "outcome": "retry", "error": "KeyError"}');
-SELECT message, attempts, error, headers ? 'queen_retries' FROM queen.list_dead('wj framework');
+SELECT message, attempts, error, headers ? 'queen_retries' FROM queen.search_dead('wj framework');
 
 -- It does not expire while it waits.
 SELECT new_queue('wj ttl', 0), count(queen.enqueue('wj ttl', '1', ttl => '1 h'));
@@ -194,4 +194,4 @@ SELECT attempts($$SELECT queen.worker_report(worker(), '{}')$$, $$SELECT queen.w
 	$$SELECT queen.worker_report(worker(), '[]', '{"state": "off"}')$$, $$SELECT queen.worker_take(worker(), '{a}', slots => 10001)$$,
 	$$SELECT queen.worker_take(worker(), '{a, b}', '{g}')$$, $$SELECT work('a', options => '{"batch_size": 0}')$$);
 SELECT * FROM queen.verify() WHERE item NOT IN ('segment', 'start');
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'wj %';
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'wj %';

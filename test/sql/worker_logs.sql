@@ -24,7 +24,7 @@ SELECT report('{"on": "a", "outcome": "complete"}', '{"on": "b", "outcome": "com
 	'{"on": "e", "outcome": "postpone", "offset": 1, "delay": 3600, "error": "too many requests"}', '{"on": "f", "outcome": "extend", "offset": 2}',
 	'{"on": "g", "outcome": "interrupt"}', '{"on": "h", "outcome": "complete", "offset": 3}');
 SELECT positions('wl mixed');
-SELECT partition, msg_offset, error FROM queen.list_dead('wl mixed');
+SELECT partition, msg_offset, error FROM queen.search_dead('wl mixed');
 
 -- The server keeps a postponement, also against queen.pop, and it uses no attempt.
 SELECT count(*) FROM queen.pop('wl mixed', 'g', partition => 'e');
@@ -67,4 +67,4 @@ FROM json_array_elements(queen.worker_take(worker(), '{wl bound}', '{g}', 10, op
 -- A take creates no group, since only the declaration knows where it starts.
 SELECT queen.worker_take(NULL, '{wl bound, wl jobs}', '{other, g}');
 SELECT work('wl jobs', 'g', '{"any_kind": true}');
-SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue LIKE 'wl %';
+SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'wl %';

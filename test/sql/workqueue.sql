@@ -19,21 +19,30 @@ BEGIN
 	RETURN out;
 END
 $$;
-CREATE FUNCTION acked(which jsonb) RETURNS boolean LANGUAGE sql AS $$ SELECT queen.acknowledge(message_id, receipt) FROM held WHERE message = which $$;
+CREATE FUNCTION acked(which jsonb) RETURNS boolean LANGUAGE sql AS $$ SELECT queen.complete(message_id, receipt) FROM held WHERE message = which $$;
 CREATE FUNCTION over(which jsonb) RETURNS boolean LANGUAGE sql AS
 	$$ SELECT queen.change_visibility(message_id, receipt, '0') IS NOT NULL FROM held WHERE message = which $$;
 CREATE FUNCTION rejected(which jsonb, error text DEFAULT NULL) RETURNS boolean LANGUAGE sql AS
-	$$ SELECT queen.reject(message_id, receipt, rejected.error) FROM held WHERE message = which $$;
+	$$ SELECT queen.retry(message_id, receipt, error => rejected.error) FROM held WHERE message = which $$;
+-- The jobs that are dead, and not yet dead letters.
+CREATE FUNCTION exhausted(queue text, priority text DEFAULT 'medium') RETURNS bigint LANGUAGE sql AS $$
+	SELECT count - (SELECT count(*) FROM queen.search_dead(queue, max_rows => 1000) d WHERE d.priority = exhausted.priority)
+	FROM queen.count_jobs(queue, 'dead', priority => priority)
+$$;
+-- ready/in flight/exhausted/expired
 CREATE FUNCTION counts(queue text) RETURNS text LANGUAGE sql AS $$
-	SELECT string_agg(format('%s: %s/%s/%s/%s', priority, ready, in_flight, exhausted, expired), ', ' ORDER BY ordinality)
-	FROM queen.count_messages(counts.queue) WITH ORDINALITY
+	SELECT string_agg(format('%s: %s/%s/%s/%s', priority, ready, in_flight, exhausted(queue, priority), expired), ', ' ORDER BY n)
+	FROM unnest('{high, medium, low}'::text[]) WITH ORDINALITY p (priority, n), LATERAL (
+		SELECT sum(count) FILTER (WHERE state = 'ready') AS ready, sum(count) FILTER (WHERE state IN ('running', 'retrying')) AS in_flight,
+			coalesce(sum(count) FILTER (WHERE state = 'expired'), 0) AS expired
+		FROM queen.count_jobs(queue, priority => priority)) c
 $$;
 
 -- Kinds: each has its own functions, and says which those of the other are.
 SELECT queen.create_queue('work jobs', 'work', '{"visibility_timeout": "90 minutes", "max_delivery_attempts": 3, "message_ttl": "1 day", "retry_delay": 0}');
 SELECT queen.create_queue('work jobs', 'work');
 SELECT queen.create_queue('work log');
-SELECT kind, partitions, options FROM queen.list_queues() WHERE queue = 'work jobs';
+SELECT kind, partition_count(queue) AS partitions, options FROM queen.describe_queues() WHERE queue = 'work jobs';
 SELECT attempts(
 	$$SELECT queen.create_queue('work jobs')$$,
 	$$SELECT queen.create_queue('work log', 'work')$$,
@@ -56,7 +65,7 @@ SELECT attempts(
 	$$SELECT queen.enqueue('work log', '1', delay => '1 s')$$,
 	$$SELECT queen.enqueue_batch('work log', '[]')$$,
 	$$SELECT queen.dequeue('work log')$$,
-	$$SELECT queen.count_messages('work log')$$,
+	$$SELECT queen.count_jobs('work log')$$,
 	$$SELECT queen.configure('work jobs', '{"lease_time": 1}')$$,
 	$$SELECT queen.configure('work jobs', '{"compression": "none"}')$$,
 	$$SELECT queen.configure('work log', '{"message_ttl": 1}')$$);
@@ -66,7 +75,7 @@ BEGIN;
 SELECT count(queen.push('work late', '1'));
 SELECT queen.create_queue('work late', 'work');
 COMMIT;
-SELECT count(*) FROM queen.list_queues() WHERE queue = 'work late';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'work late';
 
 -- Options and arguments out of range.
 SELECT attempts(
@@ -93,8 +102,8 @@ SELECT attempts(
 	$$SELECT queen.dequeue('work jobs', wait => '-1 s')$$,
 	$$SELECT queen.change_visibility(gen_random_uuid(), gen_random_uuid(), '-1 s')$$,
 	$$SELECT queen.change_visibility(gen_random_uuid(), gen_random_uuid(), '7 h')$$,
-	$$SELECT queen.acknowledge_batch(ARRAY[gen_random_uuid()], '{}')$$,
-	$$SELECT queen.acknowledge_batch(ARRAY[NULL]::uuid[], ARRAY[gen_random_uuid()])$$);
+	$$SELECT queen.complete_batch(ARRAY[gen_random_uuid()], '{}')$$,
+	$$SELECT queen.complete_batch(ARRAY[NULL]::uuid[], ARRAY[gen_random_uuid()])$$);
 SELECT queen.configure('work jobs', '{"visibility_timeout": "90 minutes", "max_delivery_attempts": 3, "message_ttl": "1 day"}');
 
 -- Priorities, and first in first out within each; a message of the own transaction is there at once.
@@ -109,14 +118,14 @@ SELECT counts('work jobs');
 SELECT ends_in(visible_until, '90 minutes', at) AS as_configured FROM held;
 SELECT dequeued('work jobs', 10);
 SELECT acked('"own"'), acked('"own"');
-SELECT count(*) FROM queen.acknowledge_batch((SELECT array_agg(message_id ORDER BY message_id) FROM held), (SELECT array_agg(receipt ORDER BY message_id) FROM held)) a WHERE a;
+SELECT count(*) FROM queen.complete_batch((SELECT array_agg(message_id ORDER BY message_id) FROM held), (SELECT array_agg(receipt ORDER BY message_id) FROM held)) a WHERE a;
 SELECT counts('work jobs');
 SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id) WHERE name LIKE 'work %';
 -- in the order of the arguments, a pair that is there twice once
 TRUNCATE held;
 SELECT count(*) FROM queen.enqueue_batch('work jobs', '["a", "b", "c", null]');
 SELECT dequeued('work jobs', 4);
-SELECT queen.acknowledge_batch(ARRAY[c.message_id, gen_random_uuid(), a.message_id, c.message_id, b.message_id], ARRAY[c.receipt, a.receipt, a.receipt, c.receipt, a.receipt])
+SELECT queen.complete_batch(ARRAY[c.message_id, gen_random_uuid(), a.message_id, c.message_id, b.message_id], ARRAY[c.receipt, a.receipt, a.receipt, c.receipt, a.receipt])
 FROM held a, held b, held c WHERE a.message = '"a"' AND b.message = '"b"' AND c.message = '"c"';
 SELECT acked('"b"'), acked('null');
 -- … also behind a heartbeat in the same transaction; one whose receipt is wrong before is no reason against the right one
@@ -125,16 +134,16 @@ SELECT count(*) FROM queen.enqueue_batch('work jobs', '["d", "e"]');
 SELECT dequeued('work jobs', 2);
 BEGIN;
 SELECT count(queen.change_visibility(message_id, receipt, '2 h')) FROM held;
-SELECT queen.acknowledge_batch(ARRAY[d.message_id, e.message_id, d.message_id, e.message_id, d.message_id], ARRAY[d.receipt, d.receipt, d.receipt, e.receipt, d.receipt])
+SELECT queen.complete_batch(ARRAY[d.message_id, e.message_id, d.message_id, e.message_id, d.message_id], ARRAY[d.receipt, d.receipt, d.receipt, e.receipt, d.receipt])
 FROM held d, held e WHERE d.message = '"d"' AND e.message = '"e"';
 COMMIT;
-SELECT queen.acknowledge_batch('{}', '{}');
+SELECT queen.complete_batch('{}', '{}');
 SELECT count(*) FROM queen.enqueue_batch('work jobs', '[]');
 
 -- A receipt is good once, for its message, in its tenant, as long as nobody else has the message, and in time.
 SELECT count(queen.enqueue('work jobs', '"x"')), count(queen.enqueue('work jobs', '"y"'));
 SELECT dequeued('work jobs', 2);
-SELECT queen.acknowledge(x.message_id, y.receipt), queen.reject(x.message_id, y.receipt), queen.change_visibility(x.message_id, y.receipt, '1 s')
+SELECT queen.complete(x.message_id, y.receipt), queen.retry(x.message_id, y.receipt), queen.change_visibility(x.message_id, y.receipt, '1 s')
 FROM held x, held y WHERE x.message = '"x"' AND y.message = '"y"';
 SET queen.tenant = '00000000-0000-0000-0000-000000000001';
 SELECT acked('"x"'), rejected('"x"'), over('"x"');
@@ -142,7 +151,7 @@ RESET queen.tenant;
 SELECT over('"x"'), acked('"x"'), over('"x"'), rejected('"x"');
 CREATE TABLE stale AS SELECT * FROM held WHERE message = '"x"';
 SELECT dequeued('work jobs', 2);
-SELECT queen.acknowledge(message_id, receipt), queen.reject(message_id, receipt), queen.change_visibility(message_id, receipt, '1 s') FROM stale;
+SELECT queen.complete(message_id, receipt), queen.retry(message_id, receipt), queen.change_visibility(message_id, receipt, '1 s') FROM stale;
 SELECT acked('"x"'), acked('"y"'), acked('"y"');
 
 -- One whose visibility is over comes before those that were never delivered, of its priority.
@@ -161,7 +170,7 @@ SELECT over('"1"'), over('"3"');
 SELECT count(queen.enqueue('work jobs', '"4"', 'low'));
 SELECT counts('work jobs');
 SELECT dequeued('work jobs', 10);
-SELECT message, priority, attempts, error, consumer_group, partition, msg_offset FROM queen.list_dead('work jobs');
+SELECT message, priority, attempts, error, consumer_group, partition, msg_offset FROM queen.search_dead('work jobs');
 
 -- … a hundred by a call, or as many as it may deliver.
 SELECT queen.create_queue('work many', 'work', '{"max_delivery_attempts": 1}');
@@ -169,9 +178,9 @@ SELECT count(*) FROM queen.enqueue_batch('work many', (SELECT jsonb_agg(n) FROM 
 SELECT count(queen.change_visibility(message_id, receipt, '0')) FROM queen.dequeue('work many', 500, '1 h');
 SELECT count(queen.enqueue('work many', '"live"'));
 SELECT dequeued('work many', 10);
-SELECT exhausted FROM queen.count_messages('work many') WHERE priority = 'medium';
+SELECT exhausted('work many');
 SELECT dequeued('work many', 250);
-SELECT exhausted FROM queen.count_messages('work many') WHERE priority = 'medium';
+SELECT exhausted('work many');
 
 -- Rejected: again after the delay, which is 0 here, or given up; with the error.
 SELECT rejected('"4"', 'first'), rejected('"4"', 'again');
@@ -179,7 +188,7 @@ SELECT dequeued('work jobs', 10);
 SELECT last_error, receipt IS NULL FROM queen.messages WHERE message = '"4"';
 SELECT rejected('"4"');
 SELECT dequeued('work jobs', 10), rejected('"4"', 'third');
-SELECT message, attempts, error FROM queen.list_dead('work jobs') WHERE message = '"4"';
+SELECT message, attempts, error FROM queen.search_dead('work jobs') WHERE message = '"4"';
 SELECT queen.configure('work jobs', '{"retry_delay": "1 h"}') ->> 'retry_delay';
 SELECT clock_timestamp() AS began \gset
 SELECT rejected('"2"');
@@ -200,13 +209,14 @@ SELECT count(queen.enqueue('work alone', '"last"'));
 SELECT dequeued('work alone'), over('"last"');
 SELECT rounds('work alone', 12);
 
--- Dead letters go back with their priority, as new messages.
-SELECT place FROM queen.list_dead('work jobs') d, queen.find('work jobs', d.message_id) WHERE message = '"3"';
-SELECT queen.redrive('work jobs');
-SELECT count(*) FROM queen.list_dead('work jobs');
-SELECT message, headers -> 'queen_redriven' ? 'message_id' AS redriven, priority, attempt FROM queen.dequeue('work jobs', 10);
+-- Dead letters go back with their priority, as the same jobs.
+SELECT place FROM queen.search_dead('work jobs') d, queen.find('work jobs', d.message_id) WHERE message = '"3"';
+CREATE TABLE dead_ids AS SELECT message_id FROM queen.search_dead('work jobs');
+SELECT queen.retry_dead('work jobs', before => 'infinity');
+SELECT count(*) FROM queen.search_dead('work jobs');
+SELECT message, message_id IN (TABLE dead_ids) AS same_id, priority, attempt FROM queen.dequeue('work jobs', 10);
 SELECT count(*) FROM queen.messages m, queen.find('work jobs', m.message_id) f WHERE f.place = 'work';
-SELECT queen.redrive('work jobs');
+SELECT queen.retry_dead('work jobs', before => 'infinity');
 
 -- Paused: nothing is delivered, all else goes on.
 SELECT queen.pause('work jobs'), queen.pause('work jobs');
@@ -244,13 +254,13 @@ SELECT attempts(
 	$$SELECT queen.schedule('work timers', 'p', '1', delay => '0', ttl => '0')$$,
 	$$SELECT queen.schedule('work log', 'p', '1', delay => '0', ttl => '1 h')$$);
 -- a rule's messages, too
-SELECT verdict FROM queen.schedule_cron('work timers', 'r', '@every 1s', '"cron"');
-SELECT pg_sleep_until(next_at + interval '1 ms') FROM queen.list_crons('work timers');
+SELECT verdict FROM queen.declare_cron('work timers', 'r', '@every 1s', '"cron"');
+SELECT pg_sleep_until(next_at + interval '1 ms') FROM queen.list_cron_rules('work timers');
 SELECT queen.fire_timers() > 0;
 SELECT DISTINCT message, priority, headers ? 'queen_cron' AS of_rule FROM queen.dequeue('work timers', 10);
 SELECT queen.unschedule_cron('work timers', 'r');
 
--- Dead timers that were meant for a work queue: the redrive that makes their queue makes such a one.
+-- Dead timers that were meant for a work queue: the retry that makes their queue makes such a one.
 SET queen.auto_create = off;
 SET client_min_messages = error;
 SELECT a.verdict, b.verdict FROM queen.schedule('work unborn', 'a', '"a"', delay => '0') a, queen.schedule('work unborn', 'b', '"b"', delay => '0', priority => 'high') b;
@@ -263,11 +273,11 @@ BEGIN
 END
 $$;
 RESET client_min_messages;
-SELECT message, priority, timer_key FROM queen.list_dead('work unborn');
-SELECT attempts($$SELECT queen.redrive('work unborn')$$);
+SELECT message, priority, timer_key FROM queen.search_dead('work unborn');
+SELECT attempts($$SELECT queen.retry_dead('work unborn', before => 'infinity')$$);
 RESET queen.auto_create;
-SELECT queen.redrive('work unborn');
-SELECT message, priority, headers -> 'queen_redriven' ->> 'timer_key' AS timer_key FROM queen.dequeue('work unborn', 10);
+SELECT queen.retry_dead('work unborn', before => 'infinity');
+SELECT message, priority FROM queen.dequeue('work unborn', 10);
 
 -- A queue that is of the other kind when they fire: one that was meant for a partition, or has a priority, is dead in the end.
 SET client_min_messages = error;
@@ -284,8 +294,8 @@ BEGIN
 END
 $$;
 RESET client_min_messages;
-SELECT message, partition, timer_key, error FROM queen.list_dead('work kinds');
-SELECT message, priority, timer_key, error FROM queen.list_dead('log kinds');
+SELECT message, partition, timer_key, error FROM queen.search_dead('work kinds');
+SELECT message, priority, timer_key, error FROM queen.search_dead('log kinds');
 SELECT message, priority FROM queen.dequeue('work kinds', 10);
 
 -- Purged and dropped: out of sight at once, receipts are no good, and the rows go later.
@@ -345,7 +355,7 @@ SELECT count(queen.enqueue('work back', to_jsonb(repeat(md5('x'), 100000)), head
 SELECT length(message #>> '{}'), length(headers ->> 'h') FROM queen.dequeue('work back', 1, '1 h');
 SELECT count(queen.change_visibility(message_id, receipt, '0')), max(length(m.message #>> '{}'))
 FROM queen.messages m JOIN queen.queues q USING (log_id) WHERE q.name = 'work back';
-SELECT length(message #>> '{}'), queen.acknowledge(message_id, receipt) FROM queen.dequeue('work back', 1, '1 h');
+SELECT length(message #>> '{}'), queen.complete(message_id, receipt) FROM queen.dequeue('work back', 1, '1 h');
 
 -- All of it is as the table's checks say, which direct writes do not ask.
 SELECT item, object, problem FROM queen.verify() WHERE item LIKE 'message%';

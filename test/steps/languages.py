@@ -47,9 +47,8 @@ class Language(subjects.Subject):
 class Python(Language):
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         python, module = (DEBIAN_PYTHON, "python_threads") if self.in_debian else (conda_python(), "python_asyncio")
-        # a function that sends has no configuration but the environment
         return ([python, "-B", "-m", "pg_queen", "work", module, *settings.options()],
-                {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}", "QUEEN_DEFAULTS": "1.4"})
+                {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}"})
 
 
 class Django(Language):

@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Plays each slip that ordinary code makes with steps, in each language, with the defaults of 1.4.
+"""Plays each slip that ordinary code makes with steps, in each language.
 Inside tools/with_server.sh; prints "ok …" and "not ok …". README.md says how it works.
 
 run.py [--only SCENARIO,…] [LANGUAGE…]

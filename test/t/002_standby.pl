@@ -48,7 +48,7 @@ foreach my $call (
 	like($err, qr/ERROR:\s+25006/, "on a standby $call is refused");
 }
 is($there->(q{SELECT string_agg(msg_offset || ':' || message, ' ' ORDER BY msg_offset) FROM queen.peek('q')}), '0:0 1:1 2:2', 'peek works there');
-is($there->(q{SELECT queue || partitions FROM queen.list_queues() WHERE kind = 'log'}), 'q1', 'list_queues too');
+is($there->(q{SELECT queue || (SELECT count(*) FROM queen.list_partitions(queue)) FROM queen.describe_queues() WHERE kind = 'log'}), 'q1', 'describe_queues and list_partitions too');
 my $looks = join '', map { "SELECT $_;" } "state FROM queen.get_job('w', '$job')", q{message, state, last_error FROM queen.list_jobs('w')},
   q{* FROM queen.count_jobs('w')}, (map { "* FROM queen.$_('w')" } qw(list_dead_causes search_dead list_key_limits list_cron_rules)),
   q{queue, options FROM queen.describe_queues()}, q{message FROM queen.list_messages('q')}, q{* FROM queen.list_partitions('q', consumer_group => 'g')};

@@ -2,7 +2,6 @@
 # limits do not count there. Locks on tables are taken at the push, where they do. And tables that cannot be found at the
 # commit are no silent loss, unless the transaction dropped them.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -92,7 +92,7 @@ foreach my $function ('purge_queue', 'drop_queue')
 	is($sql->(q{SELECT count(*) FROM queen.peek('r', 'short')}), '0', "$function waits for it and takes it along") if $function eq 'purge_queue';
 	$sql->(q{SELECT queen.push('r', '4', partition => 'short'); BEGIN; SELECT queen.push('r', '5', partition => 'short'); PREPARE TRANSACTION 'held'}) if $function eq 'purge_queue';
 }
-is($sql->(q{SELECT count(*) FROM queen.list_queues() WHERE queue = 'r'}), '0', 'drop_queue waits for it, too');
+is($sql->(q{SELECT count(*) FROM queen.describe_queues() WHERE queue = 'r'}), '0', 'drop_queue waits for it, too');
 # the clean-up waits for older snapshots, such as autovacuum's
 wait_until(sub { $sql->('CALL queen.maintain(); SELECT count(*) FROM queen.log_dropped') eq '0' }, 'the clean-up');
 is($sql->(q{SELECT count(*) FROM queen.log_partitions WHERE name = 'short'}), '0', 'and nothing is left');

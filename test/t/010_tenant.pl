@@ -22,7 +22,7 @@ $node->safe_psql('postgres', q{
 # the sessions that pin have not loaded the library: they can set anything
 my $as_bob = sub { return $node->psql('postgres', $_[0], extra_params => [ '-U', 'bob' ]) };
 $node->safe_psql('postgres', q{ALTER ROLE bob SET queen.tenant = 'tenant-7'});
-foreach my $call (q{SELECT queen.peek('q')}, q{SELECT queen.pop('q')}, q{SELECT queen.push('q', '1')}, q{SELECT * FROM queen.list_queues()})
+foreach my $call (q{SELECT queen.peek('q')}, q{SELECT queen.pop('q')}, q{SELECT queen.push('q', '1')}, q{SELECT * FROM queen.describe_queues()})
 {
 	my ($rc, $out, $err) = $as_bob->($call);
 	isnt($rc, 0, "refused: $call");

@@ -25,7 +25,7 @@ $node->safe_psql('postgres', q{
 	CREATE ROLE second SUPERUSER LOGIN;
 	SELECT queen.grant_producer('app'), queen.grant_consumer('worker'), queen.grant_admin('Boss "x"'), queen.grant_admin('was'), queen.revoke_admin('was');
 	GRANT SELECT, DELETE ON queen.dead_letters TO worker;
-	GRANT EXECUTE ON FUNCTION queen.stat_blocked() TO "Boss ""x""" WITH GRANT OPTION;
+	GRANT EXECUTE ON FUNCTION queen_internal.stat_blocked() TO "Boss ""x""" WITH GRANT OPTION;
 	REVOKE EXECUTE ON FUNCTION queen.status() FROM pg_monitor;
 	SELECT queen.push('q', '"dumped"')});
 my $original = catalog_of($node, 'postgres');

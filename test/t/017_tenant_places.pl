@@ -200,8 +200,8 @@ BEGIN
 		PERFORM queen.subscribe('shared', g) FROM unnest(ARRAY['g', 'default', 'blocked', t.mark]) g;
 		PERFORM queen.push('shared', to_jsonb(t.mark)), queen.enqueue('jobs', to_jsonb(t.mark)) FROM generate_series(1, 5 + t.n);
 		PERFORM queen.schedule('shared', 'key' || i, to_jsonb(t.mark), now() - t.n * interval '1 h') FROM generate_series(1, t.n) i;
-		PERFORM queen.schedule_cron('shared', 'key1', '@hourly', to_jsonb(t.mark));
-		PERFORM queen.schedule_cron('paused', 'key1', '@hourly', '1'), queen.pause_cron('paused', 'key1');
+		PERFORM queen.declare_cron('shared', 'key1', '@hourly', to_jsonb(t.mark));
+		PERFORM queen.declare_cron('paused', 'key1', '@hourly', '1'), queen.pause_cron('paused', 'key1');
 		PERFORM queen.declare_handler('paused', 'jsonb_typeof(jsonb)');
 		PERFORM queen.configure_key('jobs', t.mark, '{"max_in_flight_per_key": 1}');
 		COMMIT;
@@ -225,7 +225,7 @@ $$;
 
 CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
-		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes|steps|failure)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
+		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue)|_(jobs?|key|key_limits|causes|steps|failure)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
 			WHEN routine ~ 'resume|_handler$|_runs$|^dismiss' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue', 'import_queue') THEN 'new' ELSE 'shared' END
 		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' WHEN 'retry_blocked' THEN 'blocked' ELSE 'g' END
 		WHEN 'partition' THEN 'Default'
@@ -285,7 +285,7 @@ DECLARE
 	c record;
 	result text;
 BEGIN
-	FOR c IN SELECT * FROM tenants, calls WHERE routine IN ('count_messages', 'count_jobs', 'count_timers', 'list_timers', 'list_options', 'list_cron_runs', 'next_timer', 'notify_channel') LOOP
+	FOR c IN SELECT * FROM tenants, calls WHERE routine IN ('count_jobs', 'count_timers', 'list_timers', 'list_options', 'list_cron_runs', 'next_timer', 'notify_channel') LOOP
 		PERFORM set_config('queen.tenant', c.tenant::text, false);
 		EXECUTE c.call INTO result;
 		INSERT INTO results VALUES (c.name, c.call, result);

@@ -146,25 +146,6 @@ wait_for_sql($node, "SELECT count(*) = 20 $starts AND tenant = '$tenant{tb}'", '
 cmp_ok($sql->("SELECT count(*) $starts AND age(s.xmin) >= (SELECT min(age(s.xmin)) $starts AND tenant = '$tenant{tb}')"),
 	'<', 100, "B's 20 partitions take turns with A's many older ones");
 
-# ---- channels after an update from 1.0, as docs/reference/security.md describes ----
-
-my $channel = sub { return $node->safe_psql('old', "SELECT queen.notify_channel('q')") };
-$sql->('CREATE DATABASE old');
-$node->safe_psql('old', q{CREATE EXTENSION queen VERSION '1.0'; SELECT queen.create_queue('q', options => '{"notify": true}')});
-my $computed = $sql->(q{SELECT 'queen_' || lpad(to_hex(hashtextextended('q', uuid_hash_extended('00000000-0000-0000-0000-000000000000', 0))), 16, '0')});
-is($channel->(), $computed, 'anybody can compute a channel of version 1.0');
-$node->safe_psql('old', 'ALTER EXTENSION queen UPDATE');
-is($channel->(), $computed, 'the update keeps it');
-$node->safe_psql('old', q{SELECT setval('queen.channel_secret', ('x' || md5(gen_random_uuid()::text))::bit(63)::bigint) IS NOT NULL});
-$node->restart;
-my $listener = background($node, database => 'old');
-my $heard;
-$listener->query_safe("LISTEN $computed; LISTEN " . $channel->());
-wait_until(sub { ($heard = $listener->query_safe("SELECT queen.push('q', '1')")) =~ /notification/ }, 'a notification');
-like($heard, qr/notification "${\ $channel->()}"/, 'with a secret, the new channel is notified');
-unlike($heard, qr/$computed/, 'and the old one is not');
-$listener->quit;
-
 check_log($node);
 $node->stop;
 done_testing;

@@ -17,7 +17,7 @@ my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $pop = sub { my ($queue, %more) = @_; return "SELECT coalesce(string_agg(msg_offset || '/' || attempt, ' ' ORDER BY msg_offset), '') FROM queen.pop('$queue', max_messages => 4, " . ($more{args} // 'auto_ack => true') . ')' };
 my $aborted = sub { return $sql->("BEGIN; " . $pop->(@_) . '; ROLLBACK') };
 my $taken = sub { return $sql->($pop->(@_)) };
-my $dead = sub { return $sql->("SELECT coalesce(string_agg(msg_offset || '/' || attempts, ' ' ORDER BY dead_id), '') FROM queen.list_dead('$_[0]')") };
+my $dead = sub { return $sql->("SELECT coalesce(string_agg(msg_offset || '/' || attempts, ' ' ORDER BY dead_id), '') FROM queen.search_dead('$_[0]')") };
 # without a delay, but where a test is about it
 my $fill = sub { $sql->("SELECT queen.create_queue('$_[0]', options => '{\"retry_delay\": 0, \"lease_time\": \"1 h\"}'::jsonb || '" . ($_[1] // '{}') . "'); SELECT queen.subscribe('$_[0]', 'default'); SELECT queen.push('$_[0]', to_jsonb(n)) FROM generate_series(0, 5) n") };
 

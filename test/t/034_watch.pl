@@ -1,7 +1,6 @@
 # The retention watch: when each partition is to be looked at, kept by one process and told by the change feed. Here a session does its
 # steps; that the keeper does them is 040's matter.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

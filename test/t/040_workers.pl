@@ -1,7 +1,6 @@
 # Background workers and the life of the extension and the server: they come and go by themselves, commit or abort; they come back
 # whatever ends them; they do their work, show it, and rest after errors. Databases that have to be empty: 041.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -2,7 +2,6 @@
 # queen.wait_poll_interval is stretched so far that nobody looks by himself: who is not told waits until the test gives up. The pulse is
 # there only where a test says so.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -123,7 +122,7 @@ my @wakes = (
 	[ 'a seek', '', "SELECT queen.seek('a', 'default', 0, 'p')" ],
 	[ 'a resume', 'pause', "SELECT queen.resume('a')" ],
 	[ 'a resume of the group', 'pause group', "SELECT queen.resume('a', 'default')" ],
-	[ 'a redrive', 'dead', "SELECT queen.redrive('a')" ],
+	[ 'a retry of a dead letter', 'dead', "SELECT queen.retry_dead('a', before => 'infinity')" ],
 	[ 'the end of a delay that is configured away', 'delay', "SELECT queen.configure('a', '{\"delayed_processing\": null}')" ],
 );
 foreach my $where ('a ring', 'a partition', 'no ring: the hot-list is off')
@@ -203,7 +202,7 @@ $worker->query('BEGIN');
 $worker->query("SELECT attempt FROM queen.dequeue('w')");
 wakes('… so does the end of who had taken the message, after the retry delay', run('w'), sub { $worker->query('ROLLBACK') });
 $worker->quit;
-$sql->("SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('w')");
+$sql->("SELECT queen.complete(message_id, receipt) FROM queen.dequeue('w')");
 
 # ---- pauses ----
 

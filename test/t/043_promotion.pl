@@ -1,7 +1,6 @@
 # A standby is promoted under load: consumers that wait go on against the new primary, its workers start, and what was acknowledged is not
 # delivered again. Commits wait for the standby, so whatever a client was told is there.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

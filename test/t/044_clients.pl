@@ -1,6 +1,5 @@
 # Consumers whose client dies while they wait: they take nothing, and leave without being woken.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -1,7 +1,6 @@
 # The shortest worker there is: pop and work in one transaction, then wait. Several of them, a service that fails twice for each partition, and a
 # message that always fails: nothing is lost or done twice, the one message alone is dead in the end, and nobody spins.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -59,11 +58,11 @@ wait_for_sql($node, "SELECT count(*) = $messages / 2 FROM done", 'the first half
 my $outage = $sql->('SELECT now()');
 push_some($messages / 2 + 1, $messages, 'true');
 
-my $dead = "SELECT count(*) FROM queen.list_dead('jobs')";
+my $dead = "SELECT count(*) FROM queen.search_dead('jobs')";
 wait_for_sql($node, "SELECT count(*) = $messages FROM done", 'all messages are worked on');
 wait_for_sql($node, "SELECT ($dead) = 1", 'the message that always fails is dead');
-is($sql->("SELECT attempts FROM queen.list_dead('jobs')"), '3', '… after max_deliveries');
-is($sql->("SELECT message FROM queen.list_dead('jobs')"), '{"poison": true}', '… and it alone');
+is($sql->("SELECT attempts FROM queen.search_dead('jobs')"), '3', '… after max_deliveries');
+is($sql->("SELECT message FROM queen.search_dead('jobs')"), '{"poison": true}', '… and it alone');
 is($sql->("SELECT min(at) >= timestamptz '$outage' + interval '3 s' FROM done WHERE id > $messages / 2 AND part > 0"), 't',
 	'a partition is tried again no sooner than after one second, and then after two');
 is($sql->('SELECT count(*) FROM (SELECT id, lag(id) OVER (PARTITION BY part ORDER BY at) AS before FROM done) d WHERE before > id'), '0', 'each partition was worked on in its order');

@@ -21,7 +21,7 @@ $sql->("SELECT queen.push('n', '\"poison\"'), queen.push('n', '1')");
 my $fails = sub { return $sql->("BEGIN; SELECT coalesce(string_agg(attempt::text, ' '), '') FROM queen.pop('n', 'new', auto_ack => true); ROLLBACK") };
 is(join(', ', map { $fails->() } 1 .. 5), '1, 2, 3, 4, 5', 'the first message of a new group is counted');
 $sql->("SELECT count(*) FROM queen.pop('n', 'new', auto_ack => true)");
-is($sql->("SELECT message, attempts FROM queen.list_dead('n')"), '"poison"|5', '… and dies after max_deliveries');
+is($sql->("SELECT message, attempts FROM queen.search_dead('n')"), '"poison"|5', '… and dies after max_deliveries');
 is($sql->("SELECT message FROM queen.pop('n', 'new', auto_ack => true)"), '1', '… and the group goes on');
 
 # ---- others of the group ----

@@ -1,6 +1,5 @@
 # What queen.status() says when timers, cleaning or the hot-list are switched off, or stand still for want of worker slots.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -64,7 +63,7 @@ $node->restart;
 ok($node->poll_query_until('postgres', "SELECT count(*) = 1 FROM queen.status() WHERE item = 'keeper' AND state = 'no slot'"), 'no slot for the keeper');
 $says->('launcher running, worker_slots exhausted max_worker_processes, timers stopped max_worker_processes', 'timers stand still for want of a slot');
 foreach my $call ("enqueue('jobs', '1', delay => '1 h')", "push('later', '1', delay => '1 h')", "schedule('later', 'k', '1', delay => '1 h')",
-	"schedule_cron('later', 'k', '\@daily', '1')")
+	"declare_cron('later', 'k', '\@daily', '1')")
 {
 	my $warnings = ($node->psql('postgres', "SELECT queen.$call; SELECT queen.$call"))[2];
 

@@ -1,6 +1,5 @@
 # Copies of a database: one that is restored while the server runs, whose timers are overdue, and one that is to stay quiet.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -95,7 +95,7 @@ $sql->("SELECT queen.cancel_prefix('far', 'k')");
 # … nor is what was rolled back fired, a savepoint's or a transaction's
 $sql->(q{BEGIN; SAVEPOINT s; SELECT queen.schedule('rolled back', 'a', '1', delay => '0'); ROLLBACK TO s; COMMIT; BEGIN; SELECT queen.schedule('rolled back', 'b', '1', delay => '0'); ROLLBACK});
 let_pulse_pass($node);
-is($sql->("SELECT count(*) FROM queen.list_queues() WHERE queue = 'rolled back'"), '0', 'what was rolled back is nowhere');
+is($sql->("SELECT count(*) FROM queen.describe_queues() WHERE queue = 'rolled back'"), '0', 'what was rolled back is nowhere');
 
 # ---- a nearer time wakes the pulse; a timer that somebody held is fired when it is released ----
 

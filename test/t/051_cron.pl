@@ -24,7 +24,7 @@ my $functions = q{
 	CREATE TABLE rules (queue text, timer_key text, first_at timestamptz);
 	CREATE FUNCTION occurrences(of_queue text) RETURNS TABLE (timer_key text, at timestamptz, next timestamptz, pushed_at timestamptz, n bigint) LANGUAGE sql AS $$
 		SELECT h ->> 'timer_key', (h ->> 'at')::timestamptz, (h ->> 'next')::timestamptz, m.enqueued_at, row_number() OVER (PARTITION BY h ->> 'timer_key' ORDER BY m.msg_offset)
-		FROM queen.list_queues() q, queen.peek(of_queue, max_messages => 100000) m, LATERAL (SELECT m.headers -> 'queen_cron') s (h) WHERE q.queue = of_queue AND h IS NOT NULL
+		FROM queen.describe_queues() q, queen.peek(of_queue, max_messages => 100000) m, LATERAL (SELECT m.headers -> 'queen_cron') s (h) WHERE q.queue = of_queue AND h IS NOT NULL
 	$$;
 	CREATE FUNCTION breaks(of_queue text) RETURNS TABLE (timer_key text, n bigint, problem text) LANGUAGE sql AS $$
 		SELECT timer_key, n, problem FROM (
@@ -35,10 +35,10 @@ my $functions = q{
 					WHEN o.next <> coalesce(lead(o.at) OVER w, c.next_at) THEN format('has told %s, and what waits is of %s', o.next, c.next_at)
 					WHEN c.next_at IS NULL OR c.message_id IS NULL THEN 'nothing waits'
 				END AS problem
-			FROM rules r LEFT JOIN occurrences(of_queue) o USING (timer_key) LEFT JOIN queen.list_crons(of_queue) c USING (timer_key) WHERE r.queue = of_queue WINDOW w AS (PARTITION BY o.timer_key ORDER BY o.n)) s
+			FROM rules r LEFT JOIN occurrences(of_queue) o USING (timer_key) LEFT JOIN queen.list_cron_rules(of_queue) c USING (timer_key) WHERE r.queue = of_queue WINDOW w AS (PARTITION BY o.timer_key ORDER BY o.n)) s
 		WHERE problem IS NOT NULL
 	$$};
-my $start = sub { my ($queue, $key, $cron) = @_; return "INSERT INTO rules SELECT '$queue', '$key', s.next_at FROM queen.schedule_cron('$queue', '$key', '$cron', '1') s" };
+my $start = sub { my ($queue, $key, $cron) = @_; return "INSERT INTO rules SELECT '$queue', '$key', s.next_at FROM queen.declare_cron('$queue', '$key', '$cron', '1') s" };
 $sql->($functions);
 wait_for_pulse($node);
 
@@ -49,7 +49,7 @@ let_pulse_pass($node);
 $sql->($start->('idle', 'k', '@every 1s'));
 foreach my $n (1 .. 5)
 {
-	my $due = $sql->(q{SELECT next_at FROM queen.list_crons('idle')});
+	my $due = $sql->(q{SELECT next_at FROM queen.list_cron_rules('idle')});
 
 	wait_for_alarm($node, $due);
 	advance_to($node, $due, 0.08);
@@ -92,10 +92,10 @@ $sql->(q{UPDATE queen.log_timers SET deliver_at = deliver_at - interval '2 h' WH
 set_timers($node, 'on', "queen.overdue_limit = '1 min'");
 wait_for_sql($node, q{SELECT queen.count_timers('late') = 0}, 'the overdue job goes');
 isnt($sql->(q{SELECT queen.enqueue('late', '2', dedup_key => 'k')}), $late, 'a job that was dropped as overdue frees its dedup_key');
-wait_for_sql($node, q{SELECT next_at > now() FROM queen.list_crons('overdue')}, 'the next one');
+wait_for_sql($node, q{SELECT next_at > now() FROM queen.list_cron_rules('overdue')}, 'the next one');
 $stop_firing->();
 is($sql->(q{SELECT count(*) FROM occurrences('overdue')}), '0', 'it was not pushed');
-is($sql->(q{SELECT last_at IS NULL AND next_at < now() + interval '1 hour' AND message_id IS NOT NULL FROM queen.list_crons('overdue')}), 't', 'the next one waits');
+is($sql->(q{SELECT last_at IS NULL AND next_at < now() + interval '1 hour' AND message_id IS NOT NULL FROM queen.list_cron_rules('overdue')}), 't', 'the next one waits');
 like(substr(slurp_file($node->logfile), $log_at), qr/dropped a message of cron rule "k" of queue "overdue", which was due at /, 'the log tells of it');
 is($sql->(q{SELECT concat_ws(' ', pending, due, fired, failed, dropped) FROM queen.pg_stat_queen_timers WHERE queue = 'overdue'}), '1 0 0 0 1', 'and it is counted');
 set_timers($node, 'on', 'queen.overdue_limit = 0');
@@ -116,7 +116,7 @@ foreach my $victim ('queen pulse', 'pgbench', 'server')
 	my $since = $now->();
 	# who says the same rule again puts nothing off
 	my $load = load($node, "-c 3 -T $PostgreSQL::Test::Utils::timeout_default -M prepared", push => "SELECT queen.push('load', '1', 'pushes')\n",
-		same => "\\set k random(1, 30)\nSELECT queen.schedule_cron('load', 'r' || :k::int, '\@every 1s', to_jsonb(:k::int))\n");
+		same => "\\set k random(1, 30)\nSELECT queen.declare_cron('load', 'r' || :k::int, '\@every 1s', to_jsonb(:k::int))\n");
 
 	wait_until(sub {
 		advance_clock(1);
@@ -131,7 +131,7 @@ foreach my $victim ('queen pulse', 'pgbench', 'server')
 }
 $all_go_on->('postgres', $now->());
 $stop_firing->();
-cmp_ok($sql->(q{SELECT count(*) FROM queen.list_crons('load') WHERE message <> '1'}), '>', 20, 'the load has declared the rules again');
+cmp_ok($sql->(q{SELECT count(*) FROM queen.list_cron_rules('load') WHERE message <> '1'}), '>', 20, 'the load has declared the rules again');
 is($sql->(q{SELECT * FROM breaks('load') LIMIT 5}), '', 'no occurrence is lost, and none comes twice');
 is($sql->(q{SELECT count(*) FROM (SELECT FROM occurrences('load') GROUP BY timer_key, at HAVING count(*) > 1) s}), '0', 'none at all');
 is($sql->(q{SELECT count(*) FROM queen.verify()}), '0', 'the tables agree');
@@ -140,7 +140,7 @@ check_partitions($node);
 # ---- a dump goes on where it stopped ----
 
 $sql->(q{SELECT queen.schedule('plain', 'k', '"plain"', delay => '0')});
-$sql->(q{SELECT queen.schedule_cron('by the clock', 'k', '0 0 29 2 *', '1', 'Europe/Berlin')});
+$sql->(q{SELECT queen.declare_cron('by the clock', 'k', '0 0 29 2 *', '1', 'Europe/Berlin')});
 my $state = q{SELECT r, t.message_id, t.visible_at FROM queen.log_timer_rules r FULL JOIN queen.log_timers t ON t.queue = r.queue AND t.timer_key = E'\x01' || r.timer_key ORDER BY t.queue, t.timer_key};
 my $dump = $node->backup_dir . '/dump';
 mkdir $node->backup_dir;

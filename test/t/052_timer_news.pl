@@ -1,6 +1,5 @@
 # Timers and savepoints: what a rolled back one had held is fired at once, and what it had fired does not count. And what many timers cost a call.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -103,7 +102,7 @@ is($sql->("SELECT fired || ' ' || (since BETWEEN '$reset_at' AND now()) FROM que
 $user->query_safe(q{CREATE FUNCTION peak() RETURNS bigint LANGUAGE sql AS $$ SELECT substring(pg_read_file('/proc/self/status') FROM 'VmPeak:\s+(\d+)')::bigint $$});
 my $fill = q{(SELECT to_jsonb(repeat('x', 1600))) s (message)};
 $sql->("SELECT count(queen.schedule(q, 'k' || n, message, delay => '1 day')) FROM generate_series(1, 5000) n, unnest('{prefix,dropped}'::text[]) q, $fill");
-$sql->("SELECT count(queen.schedule_cron('rules', 'k' || n, '\@hourly', message)) FROM generate_series(1, 5000) n, $fill");
+$sql->("SELECT count(queen.declare_cron('rules', 'k' || n, '\@hourly', message)) FROM generate_series(1, 5000) n, $fill");
 foreach my $call ("queen.cancel_prefix('prefix', 'k')", "queen.drop_queue('dropped')", "queen.drop_queue('rules')")
 {
 	my $caller = background($node);

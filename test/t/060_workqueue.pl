@@ -19,7 +19,7 @@ my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQ
 my $take = sub { my ($queue, $n, $more) = @_; return "SELECT coalesce(string_agg(message::text || '/' || attempt, ' ' ORDER BY message), '') FROM queen.dequeue('$queue', $n" . ($more // '') . ')' };
 my $taken = sub { return $sql->($take->(@_)) };
 my $rolled_back = sub { return $sql->('BEGIN; ' . $take->(@_) . '; ROLLBACK') };
-my $dead = sub { return $sql->("SELECT coalesce(string_agg(message::text || '/' || attempts, ' ' ORDER BY dead_id), '') FROM queen.list_dead('$_[0]')") };
+my $dead = sub { return $sql->("SELECT coalesce(string_agg(message::text || '/' || attempts, ' ' ORDER BY dead_id), '') FROM queen.search_dead('$_[0]')") };
 # without a retry delay
 my $fill = sub { my ($queue, $n) = @_; $sql->("SELECT queen.create_queue('$queue', 'work', '{\"retry_delay\": 0}') WHERE NOT EXISTS (SELECT FROM queen.queues WHERE name = '$queue'); SELECT count(*) FROM queen.enqueue_batch('$queue', (SELECT jsonb_agg(i ORDER BY i) FROM generate_series(1, $n) i))") };
 my $used = 'SELECT used, evicted, lost FROM queen.pg_stat_queen_aborted';
@@ -112,7 +112,7 @@ is($taken->('alone', 10), '1/2', '… and the next one takes it');
 # … but not forever, even if each call dequeues something else first
 $sql->("SELECT queen.create_queue('passed', 'work', '{\"retry_delay\": 0, \"max_delivery_attempts\": 100}')");
 my $round = sub {
-	return $sql->("SELECT string_agg(message::text, ' ') FROM (SELECT CASE WHEN message = '0' THEN queen.reject(message_id, receipt) ELSE queen.acknowledge(message_id, receipt) END, message
+	return $sql->("SELECT string_agg(message::text, ' ') FROM (SELECT CASE WHEN message = '0' THEN queen.retry(message_id, receipt) ELSE queen.complete(message_id, receipt) END, message
 		FROM queen.dequeue('passed', " . (shift // 10) . ')) w');
 };
 $sql->("SELECT queen.enqueue('passed', '0')");
@@ -143,7 +143,7 @@ $holder->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 $fill->('marks', 4000);
 my $drain = sub {
 	my ($calls) = @_;
-	return $counted->('tuples_returned', "FOR i IN 1 .. $calls LOOP FOR d IN SELECT * FROM queen.dequeue('marks', 10, '1 s') LOOP PERFORM queen.acknowledge(d.message_id, d.receipt); END LOOP; COMMIT; END LOOP") / $calls;
+	return $counted->('tuples_returned', "FOR i IN 1 .. $calls LOOP FOR d IN SELECT * FROM queen.dequeue('marks', 10, '1 s') LOOP PERFORM queen.complete(d.message_id, d.receipt); END LOOP; COMMIT; END LOOP") / $calls;
 };
 $drain->(100);
 # the entries of those leases now lie in the past, where scans go
@@ -204,13 +204,13 @@ $sql->("SELECT queen.create_queue('wait', 'work', '{\"retry_delay\": 0}'); SELEC
 $other->query_safe('BEGIN; ' . $take->('wait', 1));
 wakes('a dequeue that is rolled back wakes it', waiter('wait'), sub { $other->query_safe('ROLLBACK') }, '3/2');
 $sql->("SELECT queen.enqueue('wait', '4'); CREATE TABLE held AS SELECT * FROM queen.dequeue('wait', 1, '1 h')");
-wakes('a reject wakes it', waiter('wait'), 'SELECT queen.reject(message_id, receipt) FROM held', '4/2');
+wakes('a retry wakes it', waiter('wait'), 'SELECT queen.retry(message_id, receipt) FROM held', '4/2');
 $sql->("SELECT queen.enqueue('wait', '5'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.dequeue('wait', 1, '1 h')");
 wakes('a visibility that is ended wakes it', waiter('wait'), "SELECT queen.change_visibility(message_id, receipt, '0') FROM held", '5/2');
 $sql->("SELECT queen.pause('wait'); SELECT queen.enqueue('wait', '6')");
 wakes('a resume wakes it', waiter('wait'), "SELECT queen.resume('wait')", '6/1');
-$sql->("SELECT queen.create_queue('wait', 'work', '{\"max_delivery_attempts\": 1}'); SELECT queen.enqueue('wait', '7'); SELECT queen.reject(message_id, receipt) FROM queen.dequeue('wait')");
-wakes('a redrive wakes it', waiter('wait'), "SELECT queen.redrive('wait')", '7/1');
+$sql->("SELECT queen.create_queue('wait', 'work', '{\"max_delivery_attempts\": 1}'); SELECT queen.enqueue('wait', '7'); SELECT queen.retry(message_id, receipt) FROM queen.dequeue('wait')");
+wakes('retry_dead wakes it', waiter('wait'), "SELECT queen.retry_dead('wait', before => 'infinity')", '7/1');
 $sql->("SELECT queen.create_queue('wait', 'work', '{\"max_delivery_attempts\": 5}'); SELECT queen.enqueue('wait', '8'); SELECT count(*) FROM queen.dequeue('wait', 1, '1 s')");
 wakes('it knows when a visibility ends', waiter('wait'), sub { advance_clock(1.1, 'wall') }, '8/2');
 is($sql->($take->('wait', 1, ", wait => '0.2 s'")), '', 'its time may be over');
@@ -223,8 +223,8 @@ foreach my $end ('COMMIT', 'ROLLBACK')
 	$sql->("SELECT queen.enqueue('held', '\"$end\"'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.dequeue('held', 1, '2 s')");
 	$other->query_safe("BEGIN; SELECT queen.change_visibility(message_id, receipt, '1 h') FROM held");
 	my $slow = session();
-	$slow->query_until(qr/acknowledging/, "\\echo acknowledging\nBEGIN;\nSELECT 'late: ' || queen.acknowledge(message_id, receipt) FROM held;\n");
-	wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%acknowledge%' AND pid <> pg_backend_pid()", 'a late acknowledge');
+	$slow->query_until(qr/acknowledging/, "\\echo acknowledging\nBEGIN;\nSELECT 'late: ' || queen.complete(message_id, receipt) FROM held;\n");
+	wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%queen.complete(%' AND pid <> pg_backend_pid()", 'a late completion');
 	advance_clock(2.1, 'wall');
 	$other->query_safe('ROLLBACK');
 	like($slow->query('SELECT 1'), qr/late: false/, 'a receipt whose time came while it waited is none');
@@ -236,11 +236,11 @@ foreach my $end ('COMMIT', 'ROLLBACK')
 # what is not changed needs nothing of what it takes to write indexes; many letters need it once
 $sql->("SELECT queen.create_queue('once', 'work', '{\"max_delivery_attempts\": 1}'); CREATE INDEX extra ON queen.messages (shard)");
 $fill->('once', 200);
-$sql->("SELECT count(*) FROM (SELECT queen.reject(message_id, receipt) FROM queen.dequeue('once', 199)) r; CREATE TABLE one AS SELECT * FROM queen.dequeue('once')");
+$sql->("SELECT count(*) FROM (SELECT queen.retry(message_id, receipt) FROM queen.dequeue('once', 199)) r; CREATE TABLE one AS SELECT * FROM queen.dequeue('once')");
 $other->query_safe('BEGIN; ALTER INDEX queen.extra SET TABLESPACE pg_default');
-is($sql->('SELECT queen.acknowledge(message_id, receipt) FROM one'), 't', 'an acknowledge opens no index that it does not read');
+is($sql->('SELECT queen.complete(message_id, receipt) FROM one'), 't', 'a completion opens no index that it does not read');
 $other->query_safe('COMMIT');
-is($sql->("BEGIN; SELECT queen.redrive('once'); SELECT sum(pg_stat_get_xact_numscans(indexrelid)) < 20 FROM pg_index WHERE indrelid = 'queen.queues'::regclass; COMMIT"), "199\nt", 'a redrive looks for its queue once');
+is($sql->("BEGIN; SELECT queen.retry_dead('once', before => 'infinity'); SELECT sum(pg_stat_get_xact_numscans(indexrelid)) < 20 FROM pg_index WHERE indrelid = 'queen.queues'::regclass; COMMIT"), "199\nt", 'retry_dead looks for its queue once');
 $sql->('DROP INDEX queen.extra');
 
 # an update that fails when the row is written, an index's entry not: here by an index that waits, and raises
@@ -261,13 +261,13 @@ $sql->('DROP FUNCTION fails CASCADE');
 
 $fill->('crash', 100);
 my $held = session();
-$held->query_safe('CREATE TABLE acked AS SELECT message FROM (SELECT message, queen.acknowledge(message_id, receipt) AS ok FROM queen.dequeue(\'crash\', 40, \'1 h\')) a WHERE ok');
+$held->query_safe('CREATE TABLE acked AS SELECT message FROM (SELECT message, queen.complete(message_id, receipt) AS ok FROM queen.dequeue(\'crash\', 40, \'1 h\')) a WHERE ok');
 $held->query_safe('CREATE TABLE leased AS SELECT message, message_id, receipt FROM queen.dequeue(\'crash\', 20, \'1 h\')');
-$held->query_safe('BEGIN; ' . $take->('crash', 10) . "; SELECT queen.acknowledge(message_id, receipt) FROM leased; SELECT count(queen.enqueue('crash', '0'))");
+$held->query_safe('BEGIN; ' . $take->('crash', 10) . "; SELECT queen.complete(message_id, receipt) FROM leased; SELECT count(queen.enqueue('crash', '0'))");
 $node->stop('immediate');
 with_clock(sub { $node->start });
 is($taken->('crash', 100) =~ tr/ //, 39, 'what was not taken is there');
-is($sql->('SELECT count(*) FROM leased l, LATERAL (SELECT queen.acknowledge(l.message_id, l.receipt) AS ok) a WHERE ok'), '20', 'what was leased still is');
+is($sql->('SELECT count(*) FROM leased l, LATERAL (SELECT queen.complete(l.message_id, l.receipt) AS ok) a WHERE ok'), '20', 'what was leased still is');
 is($sql->("SELECT count(*) FROM queen.messages m JOIN queen.queues USING (log_id) WHERE name = 'crash'"), '40', 'what was acknowledged is gone');
 is($sql->('SELECT count(*) FROM queen.verify()'), '0', 'all agrees');
 
@@ -280,7 +280,7 @@ $node->reload;
 my $left = "SELECT coalesce(string_agg(message::text, ' ' ORDER BY message), '') FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'expiry'";
 wait_for_sql($node, "SELECT ($left) = '1 3'", 'the cleaner');
 pass('the keeper deletes what has expired');
-is($sql->('SELECT queen.acknowledge(message_id, receipt) FROM kept'), 't', 'and leaves what is under a receipt');
+is($sql->('SELECT queen.complete(message_id, receipt) FROM kept'), 't', 'and leaves what is under a receipt');
 $sql->("SELECT queen.enqueue('expiry', '4', ttl => '1 s'); SELECT count(*) FROM queen.dequeue('expiry', 2, '1 min'); SELECT queen.enqueue('expiry', '5', ttl => '2 s')");
 advance_clock(3, 'wall');
 wait_for_sql($node, "SELECT ($left) = '3 4'", 'the cleaner to pass a lease');

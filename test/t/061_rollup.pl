@@ -13,7 +13,7 @@ use Test::More;
 
 my $node = new_node('rollup', streaming => 1, settings => "wal_level = logical\nqueen.flush_timeout = 0\nqueen.maintain_interval = 1\nautovacuum_naptime = 1\ndeadlock_timeout = '200ms'\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default) };
-my $drift = 'SELECT count(*) FROM queen.rollup_drift()';
+my $drift = 'SELECT count(*) FROM queen_internal.rollup_drift()';
 my $counted = "SELECT coalesce(sum(ready_count) || '/' || sum(in_flight_count), 'none') FROM queen.queue_priority_state_shard JOIN queen.queues USING (log_id) WHERE name = ";
 
 # ---- load ----
@@ -27,10 +27,10 @@ CREATE FUNCTION put(n int) RETURNS bigint LANGUAGE sql AS $$
 -- what is to become of what is taken
 CREATE FUNCTION work(n int) RETURNS bigint LANGUAGE sql AS $$
 	SELECT count(CASE floor(random() * 6)::int
-		WHEN 0 THEN queen.reject(message_id, receipt)
+		WHEN 0 THEN queen.retry(message_id, receipt)
 		WHEN 1 THEN queen.change_visibility(message_id, receipt, '0') IS NOT NULL
 		WHEN 2 THEN true
-		ELSE queen.acknowledge(message_id, receipt) END)
+		ELSE queen.complete(message_id, receipt) END)
 	FROM queen.dequeue(one_of(), n, '1 s') $$;
 SQL
 my %scripts = (
@@ -47,9 +47,9 @@ my %scripts = (
 );
 my $start_load = sub { return load($node, "-c 10 -j 2 -T $PostgreSQL::Test::Utils::timeout_default", %scripts) };
 my $wait_added = sub {
-	my $goal = $sql->("SELECT coalesce(sum(added), 0) + $_[0] FROM queen.stat_events()");
+	my $goal = $sql->("SELECT coalesce(sum(added), 0) + $_[0] FROM queen_internal.stat_events()");
 
-	wait_for_sql($node, "SELECT sum(added) >= $goal FROM queen.stat_events()", "$_[0] more messages");
+	wait_for_sql($node, "SELECT sum(added) >= $goal FROM queen_internal.stat_events()", "$_[0] more messages");
 };
 my $load = $start_load->();
 $wait_added->(4000);
@@ -57,7 +57,7 @@ is($sql->($drift), '0', 'in the middle of it counts agree, in one snapshot');
 $sql->('SELECT queen.rollup_rebuild()');
 is($sql->($drift), '0', 'also behind a rebuild');
 $wait_added->(4000);
-wait_for_sql($node, 'SELECT sum(expired) > 0 AND sum(dead) > 0 FROM queen.stat_events()', 'messages to expire and to die');
+wait_for_sql($node, 'SELECT sum(expired) > 0 AND sum(dead) > 0 FROM queen_internal.stat_events()', 'messages to expire and to die');
 wait_for_sql($node, q{SELECT count(DISTINCT shard) > 1 FROM queen.queue_priority_shards JOIN queen.queues USING (log_id) WHERE name = 'hot'}, 'a second shard');
 pass('a hot queue is spread');
 # pgbench takes this for the end of its time
@@ -74,7 +74,7 @@ $sql->(q{SELECT count(*) FROM queen.dequeue('grave', 10000, '1 h')});
 # as if that many processes had dequeued them, and their time were over
 $sql->(q{UPDATE queen.messages m SET shard = floor(random() * 32)::int, visible_at = now() FROM queen.queues q WHERE q.log_id = m.log_id AND q.name = 'grave'});
 finish_load(load($node, '-c 16 -j 2 -t 10', bury => q{
-	SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('grave', 8);
+	SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('grave', 8);
 	SELECT queen.enqueue('grave', '2') IS NOT NULL;
 }), 'consumers who bury as much as they may');
 cmp_ok($sql->(q{SELECT count(*) FROM queen.dead_letters WHERE kind = 'work'}), '>=', 7000, 'have buried nearly all');
@@ -195,7 +195,7 @@ set(q{queen.databases = 'postgres, left'});
 $keeper->(1, 'the next one');
 $node->psql('left', $damage->('^z2$') . "SELECT queen.dequeue('z2')", on_error_stop => 0);
 $wait_mended->(1, 'what is told of now to be mended');
-is($node->safe_psql('left', q{SELECT string_agg(q.name, ' ') FROM queen.rollup_drift() d JOIN queen.queues q USING (log_id)}), 'z1', 'what was told of before its keeper left is not known any more');
+is($node->safe_psql('left', q{SELECT string_agg(q.name, ' ') FROM queen_internal.rollup_drift() d JOIN queen.queues q USING (log_id)}), 'z1', 'what was told of before its keeper left is not known any more');
 
 # ---- a standby can read and compare the counts ----
 
@@ -221,7 +221,7 @@ wait_for_sql($copy, "SELECT count(*) = 0 FROM pg_subscription_rel WHERE srsubsta
 is($copy->safe_psql('postgres', $drift), '0', 'the initial copy is counted');
 cmp_ok($copy->safe_psql('postgres', 'SELECT sum(ready_count + in_flight_count) FROM queen.queue_priority_state_shard'), '>', 2, 'all of it');
 $sql->(q{SELECT queen.enqueue_batch('drift', '[4, 5, 6, 7]', 'high'); SELECT count(*) FROM queen.dequeue('drift', 2, '1 h');
-	SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('drift', 1, '1 h')});
+	SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('drift', 1, '1 h')});
 $node->wait_for_catchup('s');
 is($copy->safe_psql('postgres', 'SELECT string_agg(state, \' \' ORDER BY state) FROM queen.messages WHERE priority = 3 AND log_id IN (SELECT m.log_id FROM queen.messages m WHERE m.message = \'7\')'), 'IN_FLIGHT IN_FLIGHT READY', 'what is applied');
 is($copy->safe_psql('postgres', $drift), '0', 'is counted');

@@ -225,7 +225,7 @@ $sql->(q{SELECT queen.create_queue('load' || i, 'work', '{"max_delivery_attempts
 $set->("queen.collect_interval = '1 s'");
 my $load = load($node, '-c 8 -j 2 -t 200',
 	'put@3' => "\\set q random(1, 3)\nSELECT queen.enqueue('load' || :q, '1', (ARRAY['high', 'medium', 'low'])[1 + :q % 3], CASE WHEN random() < 0.3 THEN interval '1 s' END);\n",
-	'take@3' => "\\set q random(1, 3)\nSELECT count(queen.acknowledge(message_id, receipt)) FROM (SELECT * FROM queen.dequeue('load' || :q, 5, '1 s') OFFSET 1) d;\n",
+	'take@3' => "\\set q random(1, 3)\nSELECT count(queen.complete(message_id, receipt)) FROM (SELECT * FROM queen.dequeue('load' || :q, 5, '1 s') OFFSET 1) d;\n",
 	'push@1' => "\\set p random(1, 30)\nSELECT queen.push('log', '1', partition => 'p' || :p);\n",
 	'pop@1' => "SELECT count(*) FROM queen.pop('log', 'g', 10, auto_ack => true, max_partitions => 3);\n",
 	'clean@1' => "CALL queen.maintain();\n",
@@ -266,7 +266,7 @@ my $consume = sub {
 	my ($n, $visibility) = @_;
 
 	$sql->("SELECT count(*) FROM queen.enqueue_batch('kept', (SELECT jsonb_agg(j) FROM generate_series(1, $n) j));
-		SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('kept', $n, '$visibility')");
+		SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('kept', $n, '$visibility')");
 };
 $consume->(10000, '1 s') for 1 .. 2;
 # the scan for the following messages starts a second before them
@@ -282,7 +282,12 @@ advance_clock(2.1, 'wall');
 $sql->(q{SELECT count(*) FROM queen.dequeue('kept', 3, '1 h')});
 my $kept = q{SELECT string_agg(concat_ws(' ', v.priority, v.ready, v.in_flight, v.exhausted, v.expired, v.oldest_in_flight_age > 0, abs(v.oldest_ready_age - coalesce(extract(epoch FROM v.collected_at - c.oldest_at), 0)) < 0.001), ', '),
 	bool_and((v.ready, v.in_flight, v.exhausted, v.expired) = (c.ready, c.in_flight, c.exhausted, c.expired)), round(min(extract(epoch FROM v.collected_at) - v.oldest_in_flight_age::numeric) FILTER (WHERE v.in_flight > 0), 3)
-	FROM queen.pg_stat_queen_queues v JOIN queen.count_messages('kept') c USING (priority) WHERE v.queue = 'kept'};
+	FROM queen.pg_stat_queen_queues v, LATERAL (
+		SELECT count(*) FILTER (WHERE j.state = 'ready') AS ready, count(*) FILTER (WHERE j.state IN ('running', 'retrying', 'scheduled')) AS in_flight,
+			count(*) FILTER (WHERE j.state = 'dead') AS exhausted, count(*) FILTER (WHERE j.state = 'expired') AS expired,
+			min(j.enqueued_at) FILTER (WHERE j.state = 'ready') AS oldest_at
+		FROM queen.list_jobs('kept', priority => v.priority, max_rows => 100000) j WHERE j.message_id IN (SELECT message_id FROM queen.messages)) c
+	WHERE v.queue = 'kept' AND v.priority IS NOT NULL};
 # one session, which keeps its floors
 my $collector = background($node);
 $collector->set_query_timer_restart;

@@ -66,11 +66,11 @@ BEGIN
 	LOOP
 		INSERT INTO done VALUES (work, m.priority, 'delivered', 1), (work, m.priority, 'redelivered', (m.attempt > 1)::int);
 		IF random() < 0.3 THEN
-			INSERT INTO done VALUES (work, m.priority, 'rejected', queen.reject(m.message_id, m.receipt)::int);
+			INSERT INTO done VALUES (work, m.priority, 'rejected', queen.retry(m.message_id, m.receipt)::int);
 		ELSIF random() < 0.1 THEN
 			PERFORM queen.change_visibility(m.message_id, m.receipt, '0');
 		ELSE
-			INSERT INTO done VALUES (work, m.priority, 'completed', queen.acknowledge(m.message_id, m.receipt)::int);
+			INSERT INTO done VALUES (work, m.priority, 'completed', queen.complete(m.message_id, m.receipt)::int);
 		END IF;
 	END LOOP;
 END $$;
@@ -88,7 +88,7 @@ ok(finish_load(load($node, '-c 8 -j 2 -t 300', %scripts), 'load'), 'nobody met a
 
 my $kinds = join(', ', map { "('$_', e.$_)" } qw(added delivered redelivered completed rejected));
 my $counted = qq{SELECT q.name AS queue, coalesce(g.name, e.priority, 'log') AS who, k.event, k.n
-	FROM queen.stat_events() e JOIN queen.queues q USING (queue_id) LEFT JOIN queen.log_groups g USING (group_id),
+	FROM queen_internal.stat_events() e JOIN queen.queues q USING (queue_id) LEFT JOIN queen.log_groups g USING (group_id),
 	LATERAL (VALUES $kinds) k(event, n) WHERE k.n <> 0};
 # a group's events count for its queue, too
 my $wanted = q{SELECT queue, who, event, sum(n)::bigint FROM (SELECT * FROM done UNION ALL SELECT queue, 'log', event, n FROM done WHERE who IN ('g1', 'g2')) d
@@ -96,32 +96,32 @@ my $wanted = q{SELECT queue, who, event, sum(n)::bigint FROM (SELECT * FROM done
 is($sql->("($counted EXCEPT ALL $wanted) UNION ALL ($wanted EXCEPT ALL $counted)"), '', 'each count is what was written down');
 is($sql->("SELECT count(DISTINCT (queue, who)) FROM ($counted) c"), '12', 'of two logs, two groups in each, three priorities in two work queues');
 cmp_ok($sql->("SELECT min(n) FROM (SELECT sum(n) AS n FROM ($counted) c GROUP BY event, who IN ('log', 'g1', 'g2')) c"), '>', 10, 'each kind of thing has happened');
-is($sql->(q{SELECT sum(e.added) = (SELECT sum(end_offset - base_offset + 1) FROM queen.log_segments) FROM queen.stat_events() e WHERE group_id IS NULL AND priority IS NULL}), 't', 'as many were pushed as there are');
-is($sql->(q{SELECT sum(e.added - e.completed - e.dead) = (SELECT count(*) FROM queen.messages) FROM queen.stat_events() e WHERE priority IS NOT NULL}), 't', 'as many came and did not go as there are');
+is($sql->(q{SELECT sum(e.added) = (SELECT sum(end_offset - base_offset + 1) FROM queen.log_segments) FROM queen_internal.stat_events() e WHERE group_id IS NULL AND priority IS NULL}), 't', 'as many were pushed as there are');
+is($sql->(q{SELECT sum(e.added - e.completed - e.dead) = (SELECT count(*) FROM queen.messages) FROM queen_internal.stat_events() e WHERE priority IS NOT NULL}), 't', 'as many came and did not go as there are');
 is($sql->(q{SELECT bool_and(n = (SELECT count(*) FROM queen.dead_letters l WHERE l.queue = d.name AND l.consumer_group IS NOT DISTINCT FROM d.who)) AND sum(n) > 0 FROM (
-	SELECT q.name, g.name AS who, sum(e.dead) AS n FROM queen.stat_events() e JOIN queen.queues q USING (queue_id) LEFT JOIN queen.log_groups g USING (group_id)
+	SELECT q.name, g.name AS who, sum(e.dead) AS n FROM queen_internal.stat_events() e JOIN queen.queues q USING (queue_id) LEFT JOIN queen.log_groups g USING (group_id)
 	WHERE group_id IS NOT NULL OR priority IS NOT NULL GROUP BY 1, 2) d}), 't', 'as many died as there are dead letters');
 is($sql->(q{SELECT evicted, lost FROM queen.pg_stat_queen_events}), '0|0', 'nothing was given up');
 
 # ---- a commit is counted before it returns; a prepared transaction is not counted ----
 
 $sql->(q{SELECT queen.create_queue('one')});
-is($sql->(q{SELECT queen.push('one', '1')}) ne '' && $sql->(q{SELECT added FROM queen.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}), '1', 'the next statement sees it');
+is($sql->(q{SELECT queen.push('one', '1')}) ne '' && $sql->(q{SELECT added FROM queen_internal.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}), '1', 'the next statement sees it');
 $sql->(q{BEGIN; SELECT queen.push('one', '2'); PREPARE TRANSACTION 'p'});
 $sql->(q{COMMIT PREPARED 'p'});
-is($sql->(q{SELECT added FROM queen.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}), '1', 'what was prepared counts for nothing');
+is($sql->(q{SELECT added FROM queen_internal.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}), '1', 'what was prepared counts for nothing');
 
 # ---- reset beside load: nothing is counted twice or negative ----
 
 finish_load(load($node, '-c 4 -t 500', 'put@20' => "SELECT queen.push('one', '1');\n", 'reset@1' => "SELECT queen.reset_state_stats();\n"), 'load beside resets');
 $sql->(q{SELECT queen.push('one', '1')});
-is($sql->(q{SELECT added > 0 AND added < (SELECT count(*) FROM queen.peek('one', max_messages => 10000)) - 1 FROM queen.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}),
+is($sql->(q{SELECT added > 0 AND added < (SELECT count(*) FROM queen.peek('one', max_messages => 10000)) - 1 FROM queen_internal.stat_events() JOIN queen.queues q USING (queue_id) WHERE q.name = 'one'}),
 	't', 'counts go on from the last one');
 
 # ---- privileges to read and to reset ----
 
 $sql->('CREATE ROLE watcher IN ROLE pg_monitor');
-is($sql->(q{SET ROLE watcher; SELECT count(*) > 0 FROM queen.stat_events()}), 't', 'pg_monitor reads them');
+is($sql->(q{SET ROLE watcher; SELECT count(*) > 0 FROM queen_internal.stat_events()}), 't', 'pg_monitor reads them');
 is($sql->(q{SET ROLE watcher; SELECT count(*) FROM queen.pg_stat_queen_events}), '1', 'and how much room there is');
 my (undef, undef, $err) = $node->psql('postgres', 'SET ROLE watcher; SELECT queen.reset_state_stats()');
 like($err, qr/permission denied for function reset_state_stats/, 'but does not reset them');
@@ -132,14 +132,14 @@ $sql->('CREATE DATABASE model');
 $node->safe_psql('model', q{CREATE EXTENSION queen; SELECT queen.create_queue('one')});
 # its workers leave when it is copied
 $sql->('CREATE DATABASE other TEMPLATE model OID 90000');
-is($node->safe_psql('other', 'SELECT count(*) FROM queen.stat_events()'), '0', 'a new database has counted nothing');
+is($node->safe_psql('other', 'SELECT count(*) FROM queen_internal.stat_events()'), '0', 'a new database has counted nothing');
 $node->safe_psql('other', q{SELECT queen.push('one', '1')});
-is($node->safe_psql('other', 'SELECT added FROM queen.stat_events()'), '1', 'it counts its own');
+is($node->safe_psql('other', 'SELECT added FROM queen_internal.stat_events()'), '1', 'it counts its own');
 $sql->('DROP DATABASE other WITH (FORCE)');
 $sql->('CREATE DATABASE other TEMPLATE model OID 90000');
-is($node->safe_psql('other', 'SELECT count(*) FROM queen.stat_events()'), '0', 'another one with its oid does not inherit them');
+is($node->safe_psql('other', 'SELECT count(*) FROM queen_internal.stat_events()'), '0', 'another one with its oid does not inherit them');
 $node->safe_psql('other', q{SELECT queen.push('one', '1'); DROP EXTENSION queen CASCADE; CREATE EXTENSION queen; SELECT queen.create_queue('one')});
-is($node->safe_psql('other', 'SELECT count(*) FROM queen.stat_events()'), '0', 'nor do tables that are made again');
+is($node->safe_psql('other', 'SELECT count(*) FROM queen_internal.stat_events()'), '0', 'nor do tables that are made again');
 
 # ---- a transaction with too many objects: the dropped notes are counted as lost ----
 
@@ -150,9 +150,9 @@ my $lost = $sql->(q{DO $$ BEGIN FOR i IN 1 .. 5600 LOOP
 	SELECT lost FROM queen.pg_stat_queen_events});
 cmp_ok($lost, '>', 0, 'some was not counted');
 # an addition, and its bytes
-is($sql->("SELECT sum(added) + $lost / 2 FROM queen.stat_events() JOIN queen.queues USING (queue_id) WHERE starts_with(name, 'many')"), '16800', 'and all else was');
+is($sql->("SELECT sum(added) + $lost / 2 FROM queen_internal.stat_events() JOIN queen.queues USING (queue_id) WHERE starts_with(name, 'many')"), '16800', 'and all else was');
 $sql->(q{BEGIN; SELECT queen.enqueue('many 1', '1', 'low'); SELECT queen.enqueue('many 5600', '1', 'high'); COMMIT});
-is($sql->(q{SELECT string_agg(added::text, ' ') FROM queen.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'many 5600'}), '1', 'the next transaction counts as ever');
+is($sql->(q{SELECT string_agg(added::text, ' ') FROM queen_internal.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'many 5600'}), '1', 'the next transaction counts as ever');
 
 # ---- the sizes of tables, and what keeps their dead rows ----
 
@@ -212,7 +212,7 @@ $sql->(q{SELECT pg_create_physical_replication_slot('of_standby')});
 $standby->append_conf('postgresql.conf', "hot_standby_feedback = on\nwal_receiver_status_interval = 1\n");
 $standby->start;
 $node->wait_for_catchup($standby, 'replay', $node->lsn('insert'));
-is($standby->safe_psql('postgres', 'SELECT count(*) FROM queen.stat_events()'), '0', 'a standby has counted nothing');
+is($standby->safe_psql('postgres', 'SELECT count(*) FROM queen_internal.stat_events()'), '0', 'a standby has counted nothing');
 is($standby->safe_psql('postgres', 'SELECT used, evicted FROM queen.pg_stat_queen_events'), '0|0', 'and says so');
 is($standby->safe_psql('postgres', 'SELECT count(*) > 10 FROM queen.pg_stat_queen_storage'), 't', 'sizes are there');
 $open = background($standby);
@@ -230,10 +230,10 @@ $standby->stop;
 $sql->(q{SELECT pg_drop_replication_slot('of_standby')});
 my $since = $sql->('SELECT since FROM queen.pg_stat_queen_events');
 kill_and_revive($node, 0);
-is($sql->('SELECT count(*) FROM queen.stat_events()'), '0', 'after a crash counts begin at nothing');
+is($sql->('SELECT count(*) FROM queen_internal.stat_events()'), '0', 'after a crash counts begin at nothing');
 is($sql->("SELECT used, since > '$since' FROM queen.pg_stat_queen_events"), '0|t', 'and are said to begin there');
 $sql->(q{SELECT queen.push('one', '1')});
-is($sql->(q{SELECT added FROM queen.stat_events()}), '1', 'and go on');
+is($sql->(q{SELECT added FROM queen_internal.stat_events()}), '1', 'and go on');
 
 # ---- little memory: the least recently updated objects are evicted, and that is reported ----
 
@@ -245,19 +245,19 @@ cmp_ok($places, '>=', 4 * 64, 'room for as many as the views show');
 cmp_ok($places, '<', 320, 'and not for many more');
 $sql->(q{SELECT queen.push('q' || i, '1') FROM generate_series(1, 320) i});
 is($sql->('SELECT used + evicted, used <= places, last_evicted IS NOT NULL FROM queen.pg_stat_queen_events'), '320|t|t', 'some were given up');
-is($sql->('SELECT count(*) = (SELECT used FROM queen.pg_stat_queen_events), min(added), max(added) FROM queen.stat_events()'), 't|1|1', 'the others are counted');
+is($sql->('SELECT count(*) = (SELECT used FROM queen.pg_stat_queen_events), min(added), max(added) FROM queen_internal.stat_events()'), 't|1|1', 'the others are counted');
 $sql->('SELECT queen.collect()');
 is($sql->(q{SELECT bool_and(v.added = 0 AND v.stats_reset = m.last_evicted) AND count(*) > 0 FROM queen.pg_stat_queen_queues v, queen.pg_stat_queen_events m
-	WHERE v.queue_id NOT IN (SELECT queue_id FROM queen.stat_events())}), 't', 'of one that was given up nothing is claimed');
-is($sql->(q{SELECT bool_and(v.added = 1 AND v.stats_reset = e.stats_reset) AND count(*) > 0 FROM queen.pg_stat_queen_queues v JOIN queen.stat_events() e USING (queue_id)}), 't', 'and of the others what is so');
+	WHERE v.queue_id NOT IN (SELECT queue_id FROM queen_internal.stat_events())}), 't', 'of one that was given up nothing is claimed');
+is($sql->(q{SELECT bool_and(v.added = 1 AND v.stats_reset = e.stats_reset) AND count(*) > 0 FROM queen.pg_stat_queen_queues v JOIN queen_internal.stat_events() e USING (queue_id)}), 't', 'and of the others what is so');
 $sql->(q{SELECT queen.push('q320', '1')}) for 1 .. 20;
 $sql->(q{SELECT queen.push('p' || i, '1') FROM generate_series(1, 100) i});
-is($sql->(q{SELECT added >= 20 FROM queen.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'q320'}), 't', 'one that is used stays');
+is($sql->(q{SELECT added >= 20 FROM queen_internal.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'q320'}), 't', 'one that is used stays');
 # many clients that evict each other's objects
 $sql->(q{SELECT queen.create_queue('w' || i, 'work') FROM generate_series(1, 600) i});
 finish_load(load($node, '-c 8 -j 2 -t 30', churn => "SELECT count(queen.enqueue('w' || (1 + floor(random() * 600))::int, '1', 'low')) FROM generate_series(1, 40);\n"), 'commits to more objects than there are places');
-is($sql->('SELECT used = (SELECT count(*) FROM queen.stat_events()), used <= places, evicted > 1000 FROM queen.pg_stat_queen_events'), 't|t|t', 'give and take places, one by one');
-is($sql->('SELECT count(*) FROM (SELECT FROM queen.stat_events() GROUP BY queue_id, priority, group_id HAVING count(*) > 1) twice'), '0', 'and none has two');
+is($sql->('SELECT used = (SELECT count(*) FROM queen_internal.stat_events()), used <= places, evicted > 1000 FROM queen.pg_stat_queen_events'), 't|t|t', 'give and take places, one by one');
+is($sql->('SELECT count(*) FROM (SELECT FROM queen_internal.stat_events() GROUP BY queue_id, priority, group_id HAVING count(*) > 1) twice'), '0', 'and none has two');
 check_log($node);
 $node->stop;
 done_testing();

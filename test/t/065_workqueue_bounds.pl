@@ -39,16 +39,17 @@ $sql->(q{SELECT queen.create_queue('lowered', 'work', '{"max_delivery_attempts":
 $sql->(q{UPDATE queen.messages SET delivery_attempts = 1});
 $sql->('VACUUM queen.messages');
 $sql->(q{SELECT queen.enqueue('lowered', '"new"'), queen.enqueue('lowered', '"low"', 'low')});
+my $exhausted = q{SELECT count - (SELECT count(*) FROM queen.dead_letters WHERE queue = 'lowered') FROM queen.count_jobs('lowered', 'dead')};
 # 100 buried and 1,000 left of those in flight
 cmp_ok($reads->('in_flight', q{PERFORM queen.dequeue('lowered')}), '<', 1300, 'a call does not read all that are exhausted');
-is($sql->(q{SELECT exhausted FROM queen.count_messages('lowered') WHERE priority = 'medium'}), 4901, '… moves some to the dead letters');
+is($sql->($exhausted), 4901, '… moves some to the dead letters');
 is($take->('lowered', 10), '"low"/1', 'neither an index nor a priority waits for what is left in another') or diag($take->('lowered', 10));
 is($take->('lowered', 10, ", wait => '1 h'"), '', 'a wait ends after burials, so that they are committed');
 is($sql->(q{SELECT sum(n) FROM (SELECT (SELECT count(*) FROM queen.dequeue('lowered', 1, wait => '1 h')) AS n FROM generate_series(1, 3)) s}), 0, 'so in one transaction');
 my $calls = 0;
-$calls++ while $sql->(q{SELECT count(*) FROM queen.dequeue('lowered', 1) HAVING count(*) > 0 OR (SELECT exhausted FROM queen.count_messages('lowered') WHERE priority = 'medium') = 0}) eq '' && $calls < 100;
+$calls++ while $sql->("SELECT count(*) FROM queen.dequeue('lowered', 1) HAVING count(*) > 0 OR ($exhausted) = 0") eq '' && $calls < 100;
 cmp_ok($calls, '<', 60, 'calls get to the end of them');
-is($sql->(q{SELECT count(*) FROM queen.list_dead('lowered', max_rows => 10000)}), 5001, 'all are dead');
+is($sql->(q{SELECT count(*) FROM queen.search_dead('lowered', max_rows => 10000)}), 5001, 'all are dead');
 
 # ---- in a transaction that has buried ----
 
@@ -65,7 +66,7 @@ $lock->query_safe(q{BEGIN; SELECT FROM queen.messages m WHERE m.message = '"lock
 is($take->('bottom', 1), '', 'somebody is at it');
 $lock->query_safe('COMMIT');
 $sql->(q{SELECT queen.enqueue('bottom', '"again"'), queen.enqueue('bottom', '"again"')});
-$sql->(q{SELECT queen.reject(message_id, receipt) FROM queen.dequeue('bottom', 2) d WHERE message = '"again"'}) for 1 .. 1;
+$sql->(q{SELECT queen.retry(message_id, receipt) FROM queen.dequeue('bottom', 2) d WHERE message = '"again"'}) for 1 .. 1;
 advance_clock(5.2, 'wall');
 is($take->('bottom', 1), '"again"/2', 'what comes again fills a call');
 is($take->('bottom', 1), '"again"/2', 'and the next one');

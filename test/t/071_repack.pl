@@ -43,7 +43,7 @@ COMMIT;
 	'pop@4' => q{
 BEGIN;
 INSERT INTO got SELECT 'log', message::bigint FROM queen.pop('live', max_messages => 5, auto_ack => true);
-INSERT INTO got SELECT 'work', message::bigint FROM queen.dequeue('work', 5) d WHERE queen.acknowledge(d.message_id, d.receipt);
+INSERT INTO got SELECT 'work', message::bigint FROM queen.dequeue('work', 5) d WHERE queen.complete(d.message_id, d.receipt);
 COMMIT;
 },
 	# what writes the other tables
@@ -54,7 +54,7 @@ SELECT queen.push('q' || :n, '1'), queen.subscribe('q' || :n, 'g'), queen.enqueu
 SELECT queen.nack(lease, dead => true) FROM queen.pop('q' || :n, 'g');
 SELECT queen.unsubscribe('q' || :n, 'g');
 SELECT queen.drop_queue('w' || :n);
-SELECT queen.schedule_cron('rules', 'k' || :n, '0 0 1 1 *', '1');
+SELECT queen.declare_cron('rules', 'k' || :n, '0 0 1 1 *', '1');
 });
 # pg_repack refuses a table without a key
 my @tables = $ENV{QUEEN_REPACKS}
@@ -73,8 +73,8 @@ $load->{h}->signal('ALRM');
 finish_load($load, 'queues work beside it');
 wait_until(sub { $sql->(q{
 	INSERT INTO got SELECT 'log', message::bigint FROM queen.pop('live', max_messages => 1000, max_partitions => 1000, auto_ack => true);
-	INSERT INTO got SELECT 'work', message::bigint FROM queen.dequeue('work', 1000) d WHERE queen.acknowledge(d.message_id, d.receipt);
-	SELECT (SELECT lag FROM queen.list_groups('live')) + (SELECT sum(ready + in_flight) FROM queen.count_messages('work'));
+	INSERT INTO got SELECT 'work', message::bigint FROM queen.dequeue('work', 1000) d WHERE queen.complete(d.message_id, d.receipt);
+	SELECT (SELECT lag FROM queen.list_groups('live')) + (SELECT sum(count) FROM queen.count_jobs('work') WHERE state IN ('ready', 'running', 'retrying'));
 }) == 0 }, 'the last messages');
 wait_for_sql($node, q{SELECT queen.count_timers('live timers') = 0}, 'the last timers');
 my ($pushed, $buried) = map { $sql->("SELECT count(*) FROM $_") } qw(pushed buried);

@@ -41,7 +41,7 @@ $there->(q{
 	SELECT queen.push('theirs', '1'), queen.push('shared name', '2');
 	SELECT count(*) FROM queen.pop('shared name', auto_ack => true);
 	SELECT queen.retry(message_id, receipt, '0') FROM queen.dequeue('work');
-	SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('work');
+	SELECT queen.complete(message_id, receipt) FROM queen.dequeue('work');
 	SELECT queen.configure_key('work', 'k', '{"max_in_flight_per_key": 2}');
 	SELECT queen.drop_queue('work');
 	TRUNCATE queen.dead_letters;
@@ -50,7 +50,7 @@ $there->(q{
 $comes->(2, 'a table of the user waits for none of that');
 $open->query('COMMIT');
 $open->quit;
-is($here->("SELECT string_agg(queue, ', ' ORDER BY queue) FROM queen.list_queues()"), 'mine, shared name, work', 'the subscriber has its own queues');
+is($here->("SELECT string_agg(queue, ', ' ORDER BY queue) FROM queen.describe_queues()"), 'mine, shared name, work', 'the subscriber has its own queues');
 is($here->(q{SELECT count(*), (SELECT options -> 'max_in_flight_per_key' FROM queen.list_key_limits('work')) FROM queen.finished_jobs}), '0|1', '… history and limits');
 is($here->('SELECT * FROM queen.verify()') . $there->('SELECT * FROM queen.verify()'), '', 'and all tables agree, on both');
 $there->('CREATE TABLE later (id int); INSERT INTO later VALUES (1)');

@@ -1,6 +1,5 @@
 # Several servers: see test/cluster/product.py, which prints TAP.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -1,8 +1,9 @@
 # Several servers: see test/cluster/update.py, which prints TAP.
 # tier: long
+# releases: 1.1 1.2 1.3 1.4
 use strict;
 use warnings;
 
 use FindBin;
 
-exec '/usr/bin/python3', '-B', "$FindBin::RealBin/../cluster/update.py", '1.1' or die "could not run python3: $!";
+exec '/usr/bin/python3', '-B', "$FindBin::RealBin/../cluster/update.py" or die "could not run python3: $!";

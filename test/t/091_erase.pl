@@ -96,9 +96,9 @@ SELECT queen.push('l', '"Jane Doe"', p, headers => '{"for": "Jane Doe"}', dedup_
 SELECT queen.nack(lease, error => 'Jane Doe', delay => CASE partition WHEN 'retry' THEN interval '1 day' END, dead => partition = 'dead')
 FROM queen.pop('l', max_messages => 2, max_partitions => 2);
 SELECT queen.enqueue('w', '"Jane Doe"', key => 'Jane Doe', dedup_key => i::text, delay => CASE i WHEN 4 THEN interval '1 day' END) FROM generate_series(1, 4) i;
-SELECT queen.reject(message_id, receipt, 'Jane Doe') FROM queen.dequeue('w');
+SELECT queen.retry(message_id, receipt, error => 'Jane Doe') FROM queen.dequeue('w');
 SELECT queen.dequeue('w', 1, '1 h');
-SELECT queen.schedule(q, 'Jane Doe', '"Jane Doe"', delay => '1 day'), queen.schedule_cron(q, 'for Jane Doe', '@every 1000h', '"Jane Doe"') FROM unnest('{l, w}'::text[]) q;
+SELECT queen.schedule(q, 'Jane Doe', '"Jane Doe"', delay => '1 day'), queen.declare_cron(q, 'for Jane Doe', '@every 1000h', '"Jane Doe"') FROM unnest('{l, w}'::text[]) q;
 SQL
 is($sql->(q{CALL queen.erase('l', containing => '"Jane Doe"'); CALL queen.erase('w', containing => '"Jane Doe"')}), "6\n7",
 	'jobs, timers, rules, dead letters and purged messages are erased');

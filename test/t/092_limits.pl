@@ -39,7 +39,7 @@ sql(q{
 	END $$;
 	CREATE FUNCTION finish(q text) RETURNS boolean LANGUAGE sql AS $$
 		DELETE FROM held WHERE token = (SELECT token FROM held WHERE queue = q LIMIT 1)
-		RETURNING CASE WHEN id IS NULL THEN queen.ack(token) > 0 ELSE queen.acknowledge(id, token) END
+		RETURNING CASE WHEN id IS NULL THEN queen.ack(token) > 0 ELSE queen.complete(id, token) END
 	$$});
 
 sub limits { return sql("SELECT key, at_limit, in_flight, delivered FROM queen.pg_stat_queen_limits WHERE queue = '$_[0]' ORDER BY key"); }
@@ -144,11 +144,11 @@ is(sql("SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id) WHE
 
 sql(q{SELECT queen.create_queue('retries', 'work', '{"retry_delay": 0}');
 	SELECT count(queen.enqueue('retries', '0', key => 'a')) FROM generate_series(1, 500);
-	SELECT count(queen.reject(message_id, receipt, 'down')) FROM queen.dequeue('retries', 500, '1 h');
+	SELECT count(queen.retry(message_id, receipt, error => 'down')) FROM queen.dequeue('retries', 500, '1 h');
 	SELECT queen.configure('retries', '{"max_in_flight_per_key": 1}'); SELECT take('retries')});
 is(sql("SELECT count(*) <= 101 FROM queen.messages WHERE last_error = 'down' AND state = 'IN_FLIGHT'; SELECT count(*) FROM queen.verify()"), "t\n0",
 	'retries of a key at its limit are moved out of the way');
-sql(q{SELECT fill('retried', 'work', '{}'); SELECT queen.reject(message_id, receipt) FROM queen.dequeue('retried', 20, '1 h');
+sql(q{SELECT fill('retried', 'work', '{}'); SELECT queen.retry(message_id, receipt) FROM queen.dequeue('retried', 20, '1 h');
 	SELECT queen.configure('retried', '{"max_in_flight_per_key": 1}'); SELECT take('retried')});
 is(limits('retried'), "k0|max_in_flight_per_key|1|\nk1|max_in_flight_per_key|1|\n||2|", 'the view names keys that have only retries waiting');
 sql(q{SELECT queen.configure('retried', '{"max_in_flight_per_key": 2, "max_in_flight": 2}')});
@@ -161,16 +161,16 @@ foreach my $key ("'a'", 'NULL')
 {
 	sql(qq{SELECT queen.drop_queue('failing'), queen.create_queue('failing', 'work', '{"retry_delay": 0}');
 		SELECT count(queen.enqueue('failing', '0', key => $key)) FROM generate_series(1, 400);
-		SELECT count(queen.reject(message_id, receipt)) FROM queen.dequeue('failing', 400, '1 h');
+		SELECT count(queen.retry(message_id, receipt)) FROM queen.dequeue('failing', 400, '1 h');
 		SELECT queen.enqueue('failing', '1', key => $key), queen.enqueue('failing', '2', key => 'b')});
 	is(sql("SELECT message FROM queen.dequeue('failing', 1, '1 h');" x 2) =~ tr/\n//dr =~ s/20/02/r, '02', "the retries of key $key do not delay another key");
 	is(sql("SELECT max(message::int) FROM queen.dequeue('failing', 399, '1 h'); SELECT message FROM queen.dequeue('failing')"), "0\n1", 'and come before its new messages');
 }
 sql(q{SELECT queen.create_queue('behind', 'work', '{"retry_delay": 0}');
 	SELECT count(queen.enqueue('behind', '0', key => 'a')) FROM generate_series(1, 400);
-	SELECT count(queen.reject(message_id, receipt)) FROM queen.dequeue('behind', 400, '1 h');
+	SELECT count(queen.retry(message_id, receipt)) FROM queen.dequeue('behind', 400, '1 h');
 	SELECT queen.enqueue('behind', '1', key => 'b'); SELECT queen.enqueue('behind', '2', key => 'b');
-	SELECT count(CASE message WHEN '1' THEN queen.reject(message_id, receipt) END) FROM queen.dequeue('behind', 2, '1 h')});
+	SELECT count(CASE message WHEN '1' THEN queen.retry(message_id, receipt) END) FROM queen.dequeue('behind', 2, '1 h')});
 is(sql("SELECT message, attempt FROM queen.dequeue('behind', 2) ORDER BY 1"), "0|2\n1|2", "nor another key's retry");
 
 foreach my $q ('work', 'log')
@@ -224,14 +224,14 @@ sql(q{
 		PERFORM pg_sleep(0.001);
 		PERFORM pg_advisory_unlock_all();
 		LOOP
-			PERFORM CASE (random() * 4)::int WHEN 0 THEN queen.reject(job.message_id, job.receipt) WHEN 1 THEN queen.requeue(job.message_id, job.receipt)
-				ELSE queen.acknowledge(job.message_id, job.receipt) END;
+			PERFORM CASE (random() * 4)::int WHEN 0 THEN queen.retry(job.message_id, job.receipt) WHEN 1 THEN queen.requeue(job.message_id, job.receipt)
+				ELSE queen.complete(job.message_id, job.receipt) END;
 			EXIT WHEN random() < 0.8;
 			ROLLBACK;
 		END LOOP;
 	END $$});
 finish_load(load($node, '-c 8 -t 200', work => 'CALL work()'), 'eight workers never exceed a limit');
-is(sql("SELECT sum(ready) < 2950 FROM queen.count_messages('load'); SELECT take('load')"), "t\n3", 'and lose no place');
+is(sql("SELECT count < 2950 FROM queen.count_jobs('load', 'ready'); SELECT take('load')"), "t\n3", 'and lose no place');
 
 with_clock(sub { $node->restart });
 
@@ -240,7 +240,7 @@ my $holder = background($node);
 $holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 sql(q{
 	SELECT count(queen.enqueue('churn', '0', key => CASE WHEN i <= 3000 THEN i::text ELSE 'big' END)) FROM generate_series(1, 9000) i;
-	SELECT count(*) FROM queen.dequeue('churn', 6000, '1 h') WHERE queen.acknowledge(message_id, receipt)});
+	SELECT count(*) FROM queen.dequeue('churn', 6000, '1 h') WHERE queen.complete(message_id, receipt)});
 my $entries = "pg_stat_get_xact_tuples_returned('queen.messages_keyed_idx'::regclass)";
 is(sql("SELECT min(n) < 10 FROM (SELECT -$entries + (SELECT 0 * count(*) FROM queen.dequeue('churn', i / i)) + $entries AS n FROM generate_series(1, 5) i) s WHERE n > 0"),
 	't', 'a turn does not visit them');
@@ -253,8 +253,8 @@ sql(q{SELECT queen.create_queue('flaky', 'work', '{"retry_delay": 0}');
 		entries bigint := pg_stat_get_xact_tuples_returned('queen.messages_leased_idx'::regclass);
 	BEGIN
 		PERFORM queen.enqueue('flaky', '0');
-		PERFORM queen.reject(message_id, receipt) FROM queen.dequeue('flaky', 1, '1 h');
-		ASSERT (SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('flaky', 10, '1 h'));
+		PERFORM queen.retry(message_id, receipt) FROM queen.dequeue('flaky', 1, '1 h');
+		ASSERT (SELECT queen.complete(message_id, receipt) FROM queen.dequeue('flaky', 10, '1 h'));
 		RETURN pg_stat_get_xact_tuples_returned('queen.messages_leased_idx'::regclass) - entries;
 	END $$;
 	SELECT count(fail_once()) FROM generate_series(1, 200)});
@@ -266,9 +266,9 @@ $holder->quit;
 stop_clock('wall');
 sql(q{SELECT queen.create_queue('two_retries', 'work', '{"retry_delay": 0}'), queen.enqueue_batch('two_retries', '[1, 2, 3]', keys => '["a", "a", "b"]');
 	CREATE TABLE two_retries AS SELECT * FROM queen.dequeue('two_retries', 3, '1 h');
-	SELECT queen.reject(message_id, receipt) FROM two_retries WHERE message = '1';
+	SELECT queen.retry(message_id, receipt) FROM two_retries WHERE message = '1';
 	SELECT queen.configure('two_retries', '{"retry_delay": "1 s", "max_in_flight_per_key": 1}');
-	SELECT queen.reject(message_id, receipt) FROM two_retries WHERE message = '3';
+	SELECT queen.retry(message_id, receipt) FROM two_retries WHERE message = '3';
 	SELECT queen.dequeue('two_retries')});
 is_woken('two_retries', sub { advance_clock(2, 'wall') }, 'a waiter knows of a retry that is due after one at a limit');
 resume_clock('wall');
@@ -294,14 +294,6 @@ sql("SELECT queen.create_queue('racing', 'work')");
 finish_load(load($node, '-c 4 -t 100', add => "SELECT queen.enqueue('racing', '0', dedup_key => floor(random() * 5)::text, on_duplicate => 'replace')"),
 	'producers replace the same jobs');
 is(sql("SELECT take('racing')"), 5, 'one of each remains');
-
-sql('CREATE DATABASE updated');
-is($node->safe_psql('updated', q{CREATE EXTENSION queen VERSION '1.0';
-	SELECT count(*) FROM queen.enqueue_batch('w', '[1, 2]'); SELECT count(queen.push('l', '0', p)) FROM unnest('{a, b}'::text[]) p;
-	SELECT count(*) FROM queen.dequeue('w', 1, '1 h'), queen.pop('l', lease_time => '1 h');
-	ALTER EXTENSION queen UPDATE;
-	SELECT count(queen.configure(q, '{"max_in_flight": 1}')) FROM unnest('{w, l}'::text[]) q;
-	SELECT count(*) FROM queen.dequeue('w'); SELECT count(*) FROM queen.pop('l')}), "2\n2\n1\n2\n0\n0", 'leases from version 1.0 count');
 
 sql('CALL queen.maintain()');
 is(sql("SELECT name, sum(messages) FROM queen.recent_deliveries JOIN queen.queues USING (queue_id) WHERE name LIKE 'work%rate' GROUP BY 1"), 'work_rate|3',

@@ -52,7 +52,7 @@ my $functions = qq{
 	END \$\$;
 	CREATE FUNCTION finish(q text, most int DEFAULT NULL) RETURNS bigint LANGUAGE sql AS \$\$
 		WITH done AS (DELETE FROM held WHERE token IN (SELECT token FROM held WHERE queue = q ORDER BY key DESC LIMIT most) RETURNING *)
-		SELECT count(*) FROM done WHERE CASE WHEN id IS NULL THEN queen.ack(token) > 0 ELSE queen.acknowledge(id, token) END
+		SELECT count(*) FROM done WHERE CASE WHEN id IS NULL THEN queen.ack(token) > 0 ELSE queen.complete(id, token) END
 	\$\$};
 sql($functions);
 
@@ -91,7 +91,7 @@ is(sql("SELECT count(DISTINCT headers) FROM queen.dequeue('turns', $keys, '1 h')
 sql("SELECT fill('daily', ${\daily(2)}, 4)");
 is(sql("SELECT take('daily'), finish('daily'); SELECT take('daily')"), 2 * $keys . '|' . 2 * $keys . "\n0", 'each key gets exactly its rate');
 is(overflow(), 'overflowing', 'status() reports the overflow');
-is(sql('SET ROLE pg_monitor; SELECT queen.stat_limit_overflows() > 0'), 't', 'and so does the function for exporters');
+is(sql('SET ROLE pg_monitor; SELECT queen_internal.stat_limit_overflows() > 0'), 't', 'and so does the function for exporters');
 is(sql("SELECT count(*), min(delivered), max(at_limit) FROM queen.pg_stat_queen_limits WHERE queue = 'daily' AND key IS NOT NULL"),
 	"$keys|2|rate_limit_per_key", 'the view has all keys that wait');
 my $new_key = "SELECT queen.enqueue('daily', '0', key => gen_random_uuid()::text)";
@@ -138,7 +138,7 @@ $session->query('COMMIT');
 # A sequence counts the deliveries that roll back, too.
 sql(qq{SELECT fill('raced', ${\daily(2)}, 3, 600); CREATE SEQUENCE deliveries;
 	CREATE PROCEDURE race() LANGUAGE plpgsql AS \$\$ BEGIN
-		PERFORM nextval('deliveries'), queen.acknowledge(message_id, receipt) FROM queen.dequeue('raced', 3);
+		PERFORM nextval('deliveries'), queen.complete(message_id, receipt) FROM queen.dequeue('raced', 3);
 		IF random() < 0.3 THEN ROLLBACK; END IF;
 	END \$\$});
 finish_load(load($node, '-c 4 -t 150', race => 'CALL race()'), 'four sessions race for the same keys');
@@ -199,23 +199,17 @@ cmp_ok(sql("BEGIN; SELECT FROM generate_series(1, 100) i, queen.dequeue('plain',
 	SELECT pg_stat_get_xact_tuples_returned('queen.recent_deliveries_pkey'::regclass); COMMIT"), '<', 200, "they leave room for a queue's own rate");
 
 my $dump = PostgreSQL::Test::Utils::tempdir() . '/dump';
-sql('CREATE DATABASE restored; CREATE DATABASE older');
+sql('CREATE DATABASE restored');
 $node->command_ok([ 'pg_dump', '-f', $dump, 'postgres' ], 'a dump');
 $node->command_ok([ 'psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-f', $dump, 'restored' ], 'is restored');
 $database = 'restored';
 is(sql("$new_key \\g /dev/null\nSELECT take('daily'), take('busy'), take('total')"), '1|0|0', 'with its limits');
 
-$database = 'older';
-sql("CREATE EXTENSION queen VERSION '1.1'; $functions");
-sql(qq{SELECT fill('rate', ${\daily(1)}, 2, 600), fill('busy', '{"max_in_flight_per_key": 1}', 2, 600)});
-is(sql("SELECT take('rate'), take('busy')"), '600|600', 'the tables of version 1.1 serve, too');
-is(sql("ALTER EXTENSION queen UPDATE; SELECT finish('busy', 5), take('rate'), take('busy')"), '5|0|5', 'and their update keeps the counts');
-
 $session->quit;
 
 # The launcher, the keeper and the pulse take all slots.
 $database = 'postgres';
-sql('DROP DATABASE restored WITH (FORCE); DROP DATABASE older WITH (FORCE)');
+sql('DROP DATABASE restored WITH (FORCE)');
 $node->append_conf('postgresql.conf', "max_worker_processes = 3\nqueen.max_workers = 3\nmax_logical_replication_workers = 0");
 restart();
 wait_for_sql($node, "SELECT count(*) = 2 FROM pg_stat_activity WHERE backend_type IN ('queen keeper', 'queen pulse')", 'the workers run');

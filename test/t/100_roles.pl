@@ -30,7 +30,7 @@ sub readable
 			RETURN false;
 		END $$;
 		SELECT role || ':' || coalesce(string_agg(left(queue, 6), ',' ORDER BY queue) FILTER (WHERE pg_temp.may_read(role, queue)), '')
-		FROM queen.list_queues(), } . "unnest(string_to_array('@roles', ' ')) WITH ORDINALITY r (role, n) GROUP BY role, n ORDER BY n") =~ s/\n/ /gr;
+		FROM queen.describe_queues(), } . "unnest(string_to_array('@roles', ' ')) WITH ORDINALITY r (role, n) GROUP BY role, n ORDER BY n") =~ s/\n/ /gr;
 }
 
 sub grants

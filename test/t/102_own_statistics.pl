@@ -40,8 +40,7 @@ sub sees
 my $all = 'a:only_a a:same b:only_b b:same';
 $sql->(q{SELECT queen.grant_admin('boss')});
 sees('boss', 'a:only_a a:same', 'an admin sees its tenant');
-is($sql->(q{SELECT count(DISTINCT tenant) FROM (SELECT (queen.stat_groups()).*) s}, 'boss'), '1', '... also through the functions');
-is($sql->(q{SELECT count(DISTINCT tenant) FROM queen.stat_queue_states()}, 'boss'), '1', '... including those that PUBLIC may call');
+is($sql->(q{SELECT count(DISTINCT tenant) FROM (SELECT (queen.stat_group_states()).*) s}, 'boss'), '1', '... also through the functions');
 is($sql->(q{SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND has_any_column_privilege('boss', oid, 'SELECT')}),
 	join(' ', map { "pg_stat_queen_$_" } qw(app_workers blocked consumers groups handlers job_types limits queues)), '... and may read nothing else');
 
@@ -50,10 +49,12 @@ sees('boss', 'a:only_a', 'a limited admin sees the queues that it manages');
 $sql->('GRANT pg_monitor TO boss');
 sees('boss', $all, 'pg_monitor shows all tenants to an admin, too');
 $sql->(q{REVOKE pg_monitor FROM boss; SELECT queen.revoke_admin('boss', queue_prefix => 'only')});
-like(($node->psql('postgres', 'SET ROLE boss; SELECT FROM queen.stat_queues()'))[2], qr/permission denied for function/, 'a former admin sees nothing');
+like(($node->psql('postgres', 'SET ROLE boss; SELECT FROM queen.stat_group_states()'))[2], qr/permission denied for function/, 'a former admin sees nothing');
 
-$sql->(join '', map { "GRANT EXECUTE ON FUNCTION queen.stat_$_ TO exporter; GRANT SELECT ON queen.pg_stat_queen_$_ TO exporter;" } qw(queues groups blocked limits));
-sees('exporter', $all, 'the grants of version 1.1 are enough for the views');
+$sql->(q{
+	GRANT EXECUTE ON FUNCTION queen_internal.stat_queue_states, queen.stat_group_states, queen_internal.stat_blocked, queen_internal.stat_limits TO exporter;
+	GRANT SELECT ON queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits TO exporter});
+sees('exporter', $all, 'a view needs a grant on itself and on its function');
 $sql->('SELECT queen.update_grants()');
 $sql->(q{SELECT queen.grant_admin('exporter'), queen.revoke_admin('exporter'), queen.grant_admin('exporter')});
 sees('exporter', $all, 'a grant by hand shows all tenants, whether the role becomes an admin or ceases to be one');
@@ -62,14 +63,13 @@ $sql->(q{
 	CREATE ROLE reader LOGIN;
 	GRANT USAGE ON SCHEMA queen TO reader;
 	GRANT SELECT ON queen.pg_stat_queen_queues, queen.pg_stat_queen_groups TO reader});
-foreach my $kind (qw(queue group))
+foreach my $function (qw(queen_internal.stat_queue_states queen.stat_group_states))
 {
+	my ($kind) = $function =~ /stat_(\w+)_states/;
 	my $read = "SET ROLE reader; SELECT count(*) > 0 FROM queen.pg_stat_queen_${kind}s; RESET ROLE;";
-	my $right = "EXECUTE ON FUNCTION queen.stat_${kind}s";
-	my (undef, $out, $err) = $node->psql('postgres', "GRANT $right TO reader; $read REVOKE $right FROM reader; $read");
+	my (undef, $out, $err) = $node->psql('postgres', "GRANT EXECUTE ON FUNCTION $function TO reader; $read REVOKE EXECUTE ON FUNCTION $function FROM reader; $read");
 
-	like("$out $err", qr/^t .*permission denied for function stat_${kind}s/, "revoking stat_${kind}s() closes its view, also in an open session");
-	like(($node->psql('postgres', "SET ROLE reader; SELECT queen.stat_${kind}_states()"))[2], qr/permission denied/, '... and its successor');
+	like("$out $err", qr/^t .*permission denied for function stat_${kind}_states/, "revoking $function closes its view, also in an open session");
 }
 
 check_log($node);

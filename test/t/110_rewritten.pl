@@ -1,4 +1,4 @@
-# A dump fails if one of queen's tables is rewritten after its snapshot, and the update to 1.2 discards statistics on content.
+# A dump fails if one of queen's tables is rewritten after its snapshot.
 # tier: more
 use strict;
 use warnings;
@@ -11,7 +11,7 @@ use Queen;
 use Test::More;
 
 my $node = new_node('rewritten', settings => "autovacuum = off\n");
-my $sql = sub { return $node->safe_psql($_[1] // 'postgres', $_[0]) };
+my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $dump = sub { return run_command([ 'pg_dump', '-d', $node->connstr('postgres'), @_ ]) };
 
 # ---- dumps ----
@@ -60,34 +60,6 @@ foreach my $options ([], [ '--inserts', '--data-only', '-n', 'queen' ])
 		"a dump fails after another kind of rewrite, too (@$options)");
 }
 $session->quit;
-
-# ---- statistics that version 1.1 has collected ----
-
-my $samples = q{SELECT tablename || '.' || attname FROM pg_stats s WHERE schemaname = 'queen' AND (s::text LIKE '%secret%' OR attname IN ('blob', 'key_hash')) ORDER BY 1};
-my $columns = q{
-	SELECT attrelid::regclass, attname, attcollation, attstorage, attcompression, pg_relation_filenode(attrelid) FROM pg_attribute
-	WHERE attrelid IN ('queen.log_segments'::regclass, 'queen.dead_letters'::regclass) AND attname IN ('blob', 'error', 'message') ORDER BY 1, 2};
-$sql->('CREATE DATABASE old');
-$sql->(q{
-	CREATE EXTENSION queen VERSION '1.1';
-	ALTER TABLE queen.dead_letters ALTER message SET COMPRESSION pglz, ALTER error SET COMPRESSION pglz;
-	CREATE VIEW own AS SELECT headers FROM queen.dead_letters;
-	SELECT queen.create_queue('jobs', 'work', '{"max_delivery_attempts": 1}');
-	SELECT queen.enqueue('jobs', '"secret"', headers => '{"a": "secret"}', dedup_key => 'k' || n), queen.push('log', '"secret"', 'p' || n),
-		queen.schedule('log', 'secret' || n, '"secret"', delay => '1 day')
-	FROM generate_series(1, 4) n;
-	SELECT queen.reject(message_id, receipt, 'secret') FROM queen.dequeue('jobs', 2);
-	ANALYZE}, 'old');
-like($sql->($samples, 'old'), qr/dead_letters\.error.*log_segments\.blob.*log_timers\.timer_key.*messages\.message/s, 'version 1.1 samples content');
-my $before = $sql->($columns, 'old');
-my (undef, undef, $warnings) = $node->psql('old', 'ALTER EXTENSION queen UPDATE', on_error_die => 1);
-is($sql->($samples, 'old'), 'dead_letters.headers', 'the update discards the samples, unless a view uses the column');
-like($warnings, qr/WARNING:  pg_stats still shows samples of column headers of table queen\.dead_letters/, 'which it reports');
-is($sql->($columns, 'old'), $before, 'it rewrites no table, and keeps collations, storage and compression');
-my ($remedy) = $warnings =~ /run (ALTER TABLE .*), and put it back/;
-is($sql->("DROP VIEW own; $remedy; ANALYZE; $samples", 'old'), '', 'its hint discards the rest, and ANALYZE collects no more');
-is($sql->(q{SELECT queen.count_timers('log'), (SELECT count(*) FROM queen.dequeue('jobs', 10)), (SELECT count(*) FROM queen.verify())}, 'old'),
-	'4|2|0', 'the queues go on');
 
 $node->stop;
 done_testing();

@@ -1,4 +1,4 @@
-# A dead letter that cannot take the header of a redrive stays, and the others are redriven. Needs about 1 GB of memory.
+# A dead letter that cannot take the header of a retried event stays, and the others are retried. Needs about 1 GB of memory.
 # tier: long
 use strict;
 use warnings;
@@ -11,15 +11,15 @@ use Test::More;
 
 my $node = new_node('large_letter');
 
-# the first letter grows by SQL to what enqueue accepts, which saves the time to pass it through the queue
+# the first letter grows by SQL to what a push accepts, which saves the time to pass it through the queue
 $node->safe_psql('postgres', q{
-	SELECT queen.create_queue('jobs', 'work', '{"max_delivery_attempts": 1}'), queen.enqueue_batch('jobs', '[1, 2, 3]');
-	SELECT queen.reject(message_id, receipt) FROM queen.dequeue('jobs', 3);
+	SELECT queen.push_batch('log', '[1, 2, 3]');
+	DO $$ BEGIN FOR n IN 1 .. 3 LOOP PERFORM queen.nack(lease, dead => true) FROM queen.pop('log'); END LOOP; END $$;
 	UPDATE queen.dead_letters SET message = to_jsonb(repeat(repeat('x', 1024), 256 * 1024 - 1) || repeat('x', 1000)) WHERE dead_id = 1});
-my (undef, $counts, $warnings) = $node->psql('postgres', q{SELECT queen.redrive('jobs', max_rows => 1) FROM generate_series(1, 3)});
+my (undef, $counts, $warnings) = $node->psql('postgres', q{SELECT queen.retry_dead('log', before => 'infinity', max_rows => 1) FROM generate_series(1, 3)});
 is($counts, "1\n1\n0", 'it does not use up max_rows');
 like($warnings, qr/WARNING:  dead letter 1 is too large to be redriven/, 'it is named');
-is($node->safe_psql('postgres', q{SELECT message FROM queen.dequeue('jobs', 3); SELECT dead_id FROM queen.dead_letters}), "2\n3\n1",
+is($node->safe_psql('postgres', q{SELECT message FROM queen.pop('log', max_messages => 3); SELECT dead_id FROM queen.dead_letters}), "2\n3\n1",
 	'the others are back, and it is kept');
 
 $node->stop;

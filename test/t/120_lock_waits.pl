@@ -1,6 +1,5 @@
 # Waits for locks are the server's own, and a call that sleeps is in nobody's way.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

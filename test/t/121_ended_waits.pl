@@ -1,6 +1,5 @@
 # A message waits only as long as its reason lasts, and partitions take turns.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -137,7 +136,7 @@ $sql->(q{SELECT queen.create_queue('poison', 'work', '{"retry_delay": 0, "max_de
 	SELECT queen.enqueue_batch('poison', '[1, 2]'), queen.enqueue_batch('other', '[1, 2, 3]');
 	BEGIN; SELECT queen.dequeue('poison'); ROLLBACK});
 is($sql->(q{BEGIN; SELECT count(*) FROM queen.dequeue('poison', 10); SELECT count(*) FROM queen.dequeue('other', 10); COMMIT;
-	SELECT count(*) FROM queen.list_dead('poison')}), "0\n3\n1", 'after a burial, other queues deliver in the same transaction');
+	SELECT count(*) FROM queen.search_dead('poison')}), "0\n3\n1", 'after a burial, other queues deliver in the same transaction');
 
 $session->quit;
 check_log($node);

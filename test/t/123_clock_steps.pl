@@ -16,8 +16,8 @@ turn_off(qw(cleanup));    # it would date a message from the future, whose windo
 my $node = with_clock(sub { new_node('clock_steps', settings => "queen.hotlist_reseed_interval = 0\n" . clock_settings()) });
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $popped = sub { return $sql->("SELECT count(*) FROM queen.pop('$_[0]', auto_ack => true)") };
-my $next = sub { return $sql->("SELECT next_at FROM queen.list_crons('rules') WHERE timer_key = '$_[0]'") };
-my $is_within = sub { return "SELECT next_at <= clock_timestamp() + '$_[1]' FROM queen.list_crons('rules') WHERE timer_key = '$_[0]'" };
+my $next = sub { return $sql->("SELECT next_at FROM queen.list_cron_rules('rules') WHERE timer_key = '$_[0]'") };
+my $is_within = sub { return "SELECT next_at <= clock_timestamp() + '$_[1]' FROM queen.list_cron_rules('rules') WHERE timer_key = '$_[0]'" };
 
 # Wait for two more messages of the rule that is due each second.
 sub ticks
@@ -31,8 +31,8 @@ sub ticks
 
 # Begin half an hour after the daily rule's time.
 set_clock($sql->("SELECT round(extract(epoch FROM date_trunc('day', now(), 'UTC') + interval '36.5 h' - now()))"));
-$sql->(q{SELECT queen.create_queue('ticks'), queen.schedule_cron('ticks', 'tick', '@every 1s', '1');
-	SELECT queen.schedule_cron('rules', k, rule, '1')
+$sql->(q{SELECT queen.create_queue('ticks'), queen.declare_cron('ticks', 'tick', '@every 1s', '1');
+	SELECT queen.declare_cron('rules', k, rule, '1')
 	FROM (VALUES ('daily', '0 12 * * *'), ('minutes', '*/5 * * * *'), ('every', '@every 10m'), ('locked', '@every 10m')) v (k, rule);
 	SELECT queen.create_queue('window', options => '{"window_buffer": "1 min"}'), queen.push('window', '1');
 	SELECT queen.create_queue('failed', options => '{"retry_delay": 0}'), queen.subscribe('failed', 'default'), queen.push('failed', '1');

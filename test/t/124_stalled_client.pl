@@ -1,6 +1,5 @@
 # A client takes messages in a transaction and stops reading. The manual names what ends its session.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

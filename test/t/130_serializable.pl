@@ -75,14 +75,14 @@ independent("SELECT $_") foreach (
 	q{queen.declare_cron('work', '#', '@daily', '0', options => '{"priority": "low"}')},
 	q{queen.schedule('log', '#', '0', delay => '1 h')},
 	q{queen.cancel('log', '#'), queen.cancel_prefix('log', '#/'), queen.schedule('log', '#', '0', delay => '1 h')},
-	q{queen.schedule_cron('log', '#', '@daily', '0')},
+	q{queen.declare_cron('log', '#', '@daily', '0')},
 	q{queen.create_queue('created #')},
 	q{queen.subscribe('log', '#')});
 
 # consumers that end a delivery and send the next step
 $n = 0;
 independent("SELECT $_, queen.enqueue('taken', '0'), queen.push('leased', '0', '1') FROM receipts WHERE n = #")
-  foreach ('queen.acknowledge(message_id, receipt)', 'queen.reject(message_id, receipt)');
+  foreach ('queen.complete(message_id, receipt)', 'queen.retry(message_id, receipt)');
 $n = 0;
 independent("SELECT queen.$_, queen.enqueue('kept', '0') FROM kept WHERE n = #")
   foreach (q{complete(message_id, receipt, '1')}, 'retry(message_id, receipt)', q{postpone(message_id, receipt, '1 h')}, 'fail(message_id, receipt)');
@@ -102,12 +102,11 @@ $sessions[0]->query('ROLLBACK');
 my %skews = (
 	q{queen.count_timers('log')} => q{queen.schedule('log', '#', '0', delay => '1 h')},
 	q{queen.next_timer('none')} => q{queen.schedule('none', '#', '0', delay => '1 h')},
-	q{queen.count_messages('work')} => q{queen.enqueue('work', '0')},
 	q{queen.count_jobs('work')} => q{queen.enqueue('work', '0')},
 	q{queen.list_jobs('work', key => 'once')} => q{queen.enqueue('work', '0', key => 'once')},
 	q{queen.list_messages('log')} => q{queen.push('log', '0')},
 	q{queen.peek('log', max_messages => 1000)} => q{queen.push('log', '0')},
-	q{queen.list_queues()} => q{queen.create_queue('created #')});
+	q{queen.describe_queues()} => q{queen.create_queue('created #')});
 $n = 1000;
 like((overlap("SELECT $_; SELECT $skews{$_}"))[0], qr/could not serialize/, "write skew fails: $_") foreach sort keys %skews;
 like((overlap(q{SELECT queen.schedule('log', '#', '0', delay => '1 h'); SELECT queen.count_timers('log')}))[0],

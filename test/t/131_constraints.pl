@@ -44,7 +44,7 @@ my %writes = (
 	log_retired_groups => $push . $pop . q{SELECT queen.unsubscribe('log #', 'default');},
 	dead_letters => $push . q{SELECT queen.nack(lease, dead => true) FROM queen.pop('log #');},
 	log_timers => q{SELECT queen.schedule('log', '#', '0', delay => '1 h');},
-	log_timer_rules => q{SELECT queen.schedule_cron('log', '#', '@yearly', '0');},
+	log_timer_rules => q{SELECT queen.declare_cron('log', '#', '@yearly', '0');},
 	recent_deliveries => $enqueue . q{SELECT queen.dequeue('work #');});
 
 # The constraint admits one row more than there are.

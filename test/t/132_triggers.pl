@@ -62,7 +62,7 @@ wait_for_sql($node, "SELECT bool_and(srsubstate = 'r') OR $stopped FROM pg_subsc
 $publish->('INSERT INTO orders VALUES (2)');
 wait_for_sql($node, "SELECT count(*) = 2 OR $stopped FROM orders", 'the second order');
 is( $sql->(q{SELECT (SELECT string_agg(message::text, ' ') FROM queen.peek('orders')),
-		(SELECT sum(ready) FROM queen.count_messages('order jobs')), queen.count_timers('orders')}),
+		(SELECT count FROM queen.count_jobs('order jobs', 'ready')), queen.count_timers('orders')}),
 	'1 2|2|2', 'a trigger pushes, enqueues, cancels and schedules, for copied rows and for streamed ones');
 if ($node->pg_version >= 16)
 {

@@ -46,7 +46,7 @@ $worker->query('ROLLBACK');
 is($list->('state, attempts, wait_reason, (wait_until - now())::interval(0)', q{'mail'}), 'ready 1 rolled_back 00:01:00', 'a rollback delays it');
 advance_clock(60, 'wall');
 is($why->(q{'mail'}), '1 ready next', '... until the delay has passed');
-$worker->query(q{BEGIN; SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('mail')});
+$worker->query(q{BEGIN; SELECT queen.complete(message_id, receipt) FROM queen.dequeue('mail')});
 is($list->($holder, q{'mail'}), "running 2 $pid mailer", 'it runs until its completion commits');
 $worker->query('ROLLBACK');
 is($why->(q{'mail', 'dead'}), '1 dead', 'a job that rollbacks have exhausted is dead before its burial');
@@ -74,7 +74,7 @@ $sql->(q{SELECT queen.enqueue('limited', '1', key => 'a'), queen.enqueue('limite
 my $delivery = $worker->query(q{SELECT format('%L, %L', message_id, receipt) FROM queen.dequeue('limited', 1, '1 h')});
 $sql->(q{SELECT queen.enqueue('limited', '3', 'low', key => 'b')});
 is($why->(q{'limited', 'ready'}), '2 ready max_in_flight_per_key, 3 ready next', 'a key at its limit holds up no other');
-$sql->("SELECT queen.acknowledge($delivery)");
+$sql->("SELECT queen.complete($delivery)");
 is($why->(q{'limited'}), '2 ready next, 3 ready higher_priority', '... and goes on when its job is done');
 $sql->(q{SELECT queen.configure('limited', '{"rate_limit": 1, "rate_interval": "1 h"}'); SELECT queen.dequeue('limited', 1, '1 h')});
 is( $list->('wait_detail, wait_until > now()', q{'limited', 'ready'}),
@@ -159,7 +159,7 @@ my $snapshot = background($node);
 $fill->('drained', 10010);
 $snapshot->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 $worker->query(q{BEGIN; SELECT count(*) FROM queen.dequeue('drained')});
-$sql->(q{SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('drained', 10000)});
+$sql->(q{SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('drained', 10000)});
 cmp_ok(2 * $pages->(q{queen.list_jobs('drained', max_rows => 5)}), '<', $pages->(q{queen.list_jobs('drained', containing => '0')}), 'under a held snapshot, a page starts behind the finished jobs');
 is($list->('message, state', q{'drained'}) =~ s/\d+ ready, //gr, '1 running', '... and still finds what an open transaction runs');
 is($why->(q{'drained', containing => '1'}), '1 running', '... as does a search');

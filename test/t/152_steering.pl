@@ -126,11 +126,11 @@ CREATE FUNCTION busy_job() RETURNS uuid LANGUAGE sql AS $$
 $$;
 CREATE FUNCTION work() RETURNS void LANGUAGE sql AS $$
 	SELECT CASE WHEN v.id IS NOT NULL THEN nextval('too_late') > 0
-		WHEN random() < 0.2 THEN queen.acknowledge(message_id, receipt)
+		WHEN random() < 0.2 THEN queen.complete(message_id, receipt)
 		WHEN random() < 0.3 THEN queen.fail(message_id, receipt, 'no')
 		WHEN random() < 0.3 THEN queen.retry(message_id, receipt, '1 h')
 		WHEN random() < 0.3 THEN queen.change_visibility(message_id, receipt, '0') IS NULL
-		ELSE queen.reject(message_id, receipt) END
+		ELSE queen.retry(message_id, receipt) END
 	FROM queen.dequeue('load', 1, '1 h') LEFT JOIN verdicts v ON v.id = message_id
 $$;
 INSERT INTO jobs (id) SELECT queen.enqueue_batch('load', '[1, 2, 3, 4, 5, 6]');

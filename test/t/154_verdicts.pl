@@ -69,7 +69,7 @@ foreach my $attempt (1 .. 25)
 {
 	my $rolls_back = $attempt > 4 && $attempt % 2 == 0;
 
-	push @seen, $worker->query_safe("BEGIN; SELECT attempt FROM queen.dequeue('weeks', 1, '1 h') WHERE queen.reject(message_id, receipt, 'down');"
+	push @seen, $worker->query_safe("BEGIN; SELECT attempt FROM queen.dequeue('weeks', 1, '1 h') WHERE queen.retry(message_id, receipt, error => 'down');"
 		. ($rolls_back ? 'ROLLBACK' : 'COMMIT'));
 	last if $attempt == 25;
 	push @early, $worker->query_safe($take->('weeks')) if $attempt > 4;
@@ -89,7 +89,7 @@ $worker->quit;
 is("@seen", join(' ', 1 .. 25), 'each attempt is made once');
 is(join('', @early), '', 'and none before its time, even after a restart');
 ok($seconds > 20 * 86400 && $seconds < 23 * 86400, 'together they take three weeks') or diag($seconds);
-is($sql->("SELECT message, attempts, error FROM queen.list_dead('weeks')"), '0|25|down', 'the job has not expired, and has held its dedup_key');
+is($sql->("SELECT message, attempts, error FROM queen.search_dead('weeks')"), '0|25|down', 'the job has not expired, and has held its dedup_key');
 is($sql->("SELECT outcome, count(*) FROM queen.job_attempts GROUP BY 1 ORDER BY 1"), "failed|15\nrolled_back|10", 'its attempts outlast keep_finished');
 
 # ---- a long delay after a rollback ----
@@ -155,20 +155,20 @@ pass('afterwards it finds the one that it has skipped');
 $sql->(q{SELECT queen.create_queue('deserted', 'work', '{"max_delivery_attempts": 1}'); SELECT queen.enqueue('deserted', '1')});
 $sql->($take->('deserted'));
 advance_clock(7200, 'wall');
-wait_until(sub { advance_clock(2); $node->reload; $sql->(q{SELECT count(*) FROM queen.list_dead('deserted')}) == 1 }, 'a burial');
+wait_until(sub { advance_clock(2); $node->reload; $sql->(q{SELECT count(*) FROM queen.search_dead('deserted')}) == 1 }, 'a burial');
 pass('a job whose last attempt has timed out becomes a dead letter without a dequeue');
 
 is($sql->('SELECT * FROM queen.verify()'), '', 'the tables agree');
 # ---- a session remembers where it has delivered its jobs ----
 
 my $deliver = q{SELECT queen.enqueue('placed', '0') FROM generate_series(1, 2000) \\g /dev/null
-	SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('placed', 1990) \\g /dev/null
+	SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('placed', 1990) \\g /dev/null
 	CREATE TEMP TABLE taken AS SELECT * FROM queen.dequeue('placed', 10, '1 h');};
-my $acknowledge = 'SELECT count(*) FILTER (WHERE queen.acknowledge(message_id, receipt)) FROM taken;';
+my $complete = 'SELECT count(*) FILTER (WHERE queen.complete(message_id, receipt)) FROM taken;';
 my $searches = q{pg_stat_get_xact_numscans('queen.messages_pkey'::regclass)};
-is($node->safe_psql('postgres', "$deliver BEGIN; SELECT $searches AS before \\gset\n $acknowledge SELECT $searches - :before < 10; COMMIT"),
+is($node->safe_psql('postgres', "$deliver BEGIN; SELECT $searches AS before \\gset\n $complete SELECT $searches - :before < 10; COMMIT"),
 	"10\nt", 'verdicts in the session of the delivery need no index');
-is($node->safe_psql('postgres', "$deliver VACUUM FULL queen.messages; $acknowledge"), 10, '... and find jobs that have moved since');
+is($node->safe_psql('postgres', "$deliver VACUUM FULL queen.messages; $complete"), 10, '... and find jobs that have moved since');
 
 $node->stop;
 check_log($node);

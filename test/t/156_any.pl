@@ -2,7 +2,6 @@
 # got it, and NOTIFY for work queues. Polling is stretched to an hour, so a session that is not woken sleeps until the test
 # gives up.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -95,7 +94,7 @@ purge('b', 'c');
 
 $sql->(put('one', 'one'));
 $job = take('one');
-wakes('... and a free place under a limit', sleeper(wait_any('a,one')), "SELECT queen.acknowledge($job)", '{one}|{default}');
+wakes('... and a free place under a limit', sleeper(wait_any('a,one')), "SELECT queen.complete($job)", '{one}|{default}');
 wakes('... and a new queue', sleeper(wait_any('a,born')), put('born'), '{born}|{default}');
 purge('born');
 wakes('... also after a drop, and of the other kind', sleeper(wait_any('a,born')), "SELECT queen.drop_queue('born'); SELECT queen.push('born', '1')", '{born}|{default}');
@@ -193,7 +192,7 @@ my $both = "SELECT count(*) FROM queen.dequeue_any('{bad,a}', 5, '1 h', in_order
 is($sql->("BEGIN; $both" . ($both =~ s/bad,a/a,bad/r) . "COMMIT; $both"), "0\n0\n1", 'no queue delivers until a burial after a rollback has committed');
 
 $sql->("SELECT queen.create_queue('retried', 'work', '{\"max_delivery_attempts\": 2, \"retry_delay\": 0}');" . put('retried', ('a') x 9));
-$sql->('SELECT queen.reject(' . take('retried') . ')');
+$sql->('SELECT queen.retry(' . take('retried') . ')');
 like($sql->("SELECT string_agg(queue, ' ') FROM queen.dequeue_any('{a,retried}', 4, '1 h');" x 2), qr/^retried$/m, 'a last attempt is delivered alone, by the second call at the latest');
 purge('a');
 
@@ -278,7 +277,7 @@ $job = take('loud');
 wait_until(\&is_quiet, 'silence');
 $sql->(put('loud'));
 ok(is_quiet(), '... but not a message that a limit holds back');
-notifies('... until a place is free', "SELECT queen.acknowledge($job)");
+notifies('... until a place is free', "SELECT queen.complete($job)");
 $sql->("SELECT queen.pause('loud')");
 notifies('... and a resume', "SELECT queen.resume('loud')");
 purge('loud');

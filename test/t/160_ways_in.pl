@@ -1,4 +1,4 @@
-# Options of cron rules across an update, a restore and an open transaction, and a large call of enqueue_many.
+# Options of cron rules across a restore and an open transaction, and a large call of enqueue_many.
 # tier: more
 use strict;
 use warnings;
@@ -9,7 +9,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('main', no_extension => 1);
+my $node = new_node('main');
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
 # Let the rule be due once.
@@ -21,23 +21,9 @@ sub occur
 my $declare = q{SELECT queen.declare_cron('q', 'r', '@every 8760h', payload => '\x00ff', options => '{"priority": "high", "skip_while": "waiting"}')};
 my $rule = q{SELECT payload, options, skipped FROM queen.list_cron_rules('q')};
 
-# Users have added columns to the table of version 1.1, so those of the update follow theirs.
-$sql->(q{CREATE EXTENSION queen VERSION '1.1';
-	ALTER TABLE queen.log_timer_rules ADD gone integer, ADD team text DEFAULT 'ops';
-	ALTER TABLE queen.log_timer_rules DROP gone;
-	SELECT queen.create_queue('q', 'work'), queen.schedule_cron('q', 'r', '@every 8760h', '1')});
-occur();
-is($sql->(q{SELECT message, queen.acknowledge(message_id, receipt) FROM queen.dequeue('q')}), '1|t', 'a rule fires before the update');
-$sql->(q{UPDATE queen.log_timer_rules SET team = 'sales'; ALTER EXTENSION queen UPDATE});
 $sql->($declare);
 occur() for 1 .. 2;
-is($sql->($rule), '\x00ff|{"priority": "high", "skip_while": "waiting"}|1', 'options work after the columns of users');
-is($sql->('SELECT team, payload, skipped FROM queen.log_timer_rules'), 'sales|\x00ff|1', 'and all values are in their own columns');
-is($sql->(q{SELECT queen.declare_cron('other', 'r', '@every 8760h', payload => '\x01') IS NULL;
-	SELECT team, payload FROM queen.log_timer_rules WHERE queue = 'other'; SELECT queen.unschedule_cron('other', 'r')}),
-	"f\nops|\\x01\ncancelled", 'also in a new rule');
-is($sql->('SELECT object FROM queen.verify()'), 'column log_timer_rules.team', 'verify reports only the column of users');
-like($sql->('SELECT string_agg(s::text, chr(10)) FROM queen.status() s'), qr/(?<!, )log_timer_rules\.team(?!, log_timer)/, 'and so does status');
+is($sql->($rule), '\x00ff|{"priority": "high", "skip_while": "waiting"}|1', 'a run is skipped while the last job waits');
 
 my $worker = background($node);
 is($worker->query_safe(q{BEGIN; SELECT payload, priority FROM queen.dequeue('q')}), '\x00ff|high', 'a worker takes the job');
@@ -47,7 +33,6 @@ is($sql->(q{SELECT skipped, (SELECT count(*) FROM queen.messages) FROM queen.lis
 $worker->query_safe('COMMIT');
 $worker->quit;
 
-$sql->('ALTER TABLE queen.log_timer_rules DROP team');
 my $dump = $node->basedir . '/dump.sql';
 system_or_bail('pg_dump', '-f', $dump, $node->connstr('postgres'));
 $sql->('DROP EXTENSION queen; DROP SCHEMA IF EXISTS queen');

@@ -48,7 +48,7 @@ my $one = worker('one');
 # ---- what a session holds, in both kinds of queues
 
 foreach my $kind (
-	[ 'jobs', '', q{SELECT array_agg(message_id), array_agg(receipt) FROM queen.dequeue('jobs', 2, '1 h')}, 'acknowledge_batch' ],
+	[ 'jobs', '', q{SELECT array_agg(message_id), array_agg(receipt) FROM queen.dequeue('jobs', 2, '1 h')}, 'complete_batch' ],
 	[ 'log', 'g ', q{SELECT array_agg(DISTINCT lease) FROM queen.pop('log', 'g', 2, lease_time => '1 h')}, 'ack_all' ])
 {
 	my ($queue, $group, $take, $complete) = @$kind;

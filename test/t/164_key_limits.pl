@@ -47,7 +47,7 @@ sql(q{
 		RETURN string_agg(k || n, ' ' ORDER BY k) FROM (SELECT k, count(*) AS n FROM unnest(keys) k GROUP BY k) c;
 	END $$;
 	CREATE FUNCTION finish(q text) RETURNS bigint LANGUAGE sql AS $$
-		WITH done AS (DELETE FROM held WHERE queue = q RETURNING *) SELECT count(*) FROM done WHERE queen.acknowledge(id, receipt)
+		WITH done AS (DELETE FROM held WHERE queue = q RETURNING *) SELECT count(*) FROM done WHERE queen.complete(id, receipt)
 	$$});
 
 # The first poll would come after six minutes, so only a wake ends this wait.
@@ -112,7 +112,7 @@ $other->quit;
 # holds, where the queue has no limits
 sql("SELECT fill('plain', '{}', 3); SELECT take('plain'); ${\set('plain', 'a', $hold)}");
 is(sql("SELECT count(*) FROM held WHERE queue = 'plain' AND queen.change_visibility(id, receipt, '1 h') IS NOT NULL"), 12, 'running jobs of a held key go on');
-sql("WITH done AS (DELETE FROM held WHERE queue = 'plain' RETURNING *) SELECT count(queen.reject(id, receipt)) FROM done");
+sql("WITH done AS (DELETE FROM held WHERE queue = 'plain' RETURNING *) SELECT count(queen.retry(id, receipt)) FROM done");
 is(take('plain'), 'b3 c3 d3', 'its retries are held');
 is(sql("SELECT count(*) FROM queen.messages m JOIN queen.queues q USING (log_id) WHERE name = 'plain' AND state = 'READY'"), 3, 'out of the way of later calls');
 is(view('plain'), "a|max_in_flight_per_key|0|||t\n|||||f", 'the view has the held key');
@@ -190,7 +190,7 @@ like(stderr_of("CALL queen.erase('life', key => 'a')"), qr/NOTICE: .*limits were
 is(sql("SELECT key FROM queen.list_key_limits('life'); SELECT take('life')"), "b\nc1 d1", 'and keeps those of other keys');
 is(sql("SELECT count(*) FROM queen.verify()"), 0, 'verify finds nothing');
 is(sql("BEGIN; UPDATE queen.key_limits SET queue_id = 0 WHERE key = 'x'; SELECT item FROM queen.verify(); ROLLBACK"), 'key limits', 'but it finds limits without a queue');
-is(sql("SELECT count(queen.drop_queue(queue)) FROM queen.list_queues() WHERE queue <> 'few'; SELECT key FROM queen.key_limits"), "6\nx", 'a drop removes them');
+is(sql("SELECT count(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue <> 'few'; SELECT key FROM queen.key_limits"), "6\nx", 'a drop removes them');
 
 # bad input
 sql("SELECT queen.create_queue('log')");

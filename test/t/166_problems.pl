@@ -39,7 +39,7 @@ sub minutes_pass
 
 sub start_over
 {
-	$sql->('SELECT queen.drop_queue(queue) FROM queen.list_queues()');
+	$sql->('SELECT queen.drop_queue(queue) FROM queen.describe_queues()');
 	wait_for_sql($node, 'SELECT count(*) = 0 FROM queen.pg_stat_queen_consumers', 'the sessions to end');
 	is(collected(), '', '... and nothing is left after a drop');
 }
@@ -288,19 +288,6 @@ with_clock(sub { $standby->start });
 my $look = qq{$listing(); SELECT queen.collect() IS NULL; $listing(); SELECT ready, consumers, added_rate FROM queen.sum_queue_stats()};
 is($standby->safe_psql('postgres', $look), "notice standby\nf\nnotice standby, notice paused jobs\n1||", 'a standby knows what queen.collect() finds');
 $standby->stop;
-
-foreach my $version (qw(1.0 1.1))
-{
-	my $name = 'from' . $version =~ s/\.//r;
-
-	$sql->("CREATE DATABASE $name");
-	$node->safe_psql($name, qq{
-		CREATE EXTENSION queen VERSION '$version'; SELECT queen.grant_admin('boss'), queen.enqueue('jobs', '1'), queen.pause('jobs');
-		ALTER EXTENSION queen UPDATE; SELECT queen.collect()});
-	is($node->safe_psql($name, "SET ROLE $_; SELECT code FROM queen.list_problems() WHERE queue IS NOT NULL"), 'paused', "$_ sees problems after the update from $version")
-	  foreach qw(boss monitor);
-	$sql->("DROP DATABASE $name WITH (FORCE)");
-}
 
 check_log($node);
 $node->append_conf('postgresql.conf', q{shared_preload_libraries = ''});

@@ -101,12 +101,6 @@ is(sql("SELECT string_agg(queue, ' ') FROM queen.dead_letters WHERE message_id =
 my @limits = map { import_of('cancelled', 'work', { type => 'key_limit', key => 'k', options => { max_in_flight_per_key => $_ } }) } 1, 2;
 like(($node->psql('postgres', join(';', @limits)))[2], qr/1 of the keys already had other limits/, 'a conflict of limits is reported');
 
-sql('CREATE DATABASE old');
-my $once = { type => 'job', message_id => $id, state => 'running', priority => 'low', attempts => 1, enqueued_at => $past, started_at => $past,
-	expires_at => $future, once => \1, message => 1 };
-like(($node->psql('old', "CREATE EXTENSION queen VERSION '1.2';" . import_of('q', 'work', $once)))[2],
-	qr/field "once" needs version 1\.3/, 'what the tables cannot store yet is refused');
-
 # every type of line, for the server with assertions
 foreach my $kind (qw(log work))
 {

@@ -28,8 +28,8 @@ my $helpers = q{
 	CREATE FUNCTION partitions_of(queue text) RETURNS SETOF bigint LANGUAGE sql AS $$
 		SELECT partition_id FROM queen.log_partitions JOIN queen.queues q USING (log_id) WHERE q.name = queue $$;
 	CREATE FUNCTION stored(queue text) RETURNS text LANGUAGE sql AS $$
-		SELECT count(*) FILTER (WHERE to_jsonb(t) ->> 'blob' IS NOT NULL) || ' runs, ' || count(*) FILTER (WHERE to_jsonb(t) ->> 'blob' IS NULL) || ' rows'
-		FROM queen.log_txns t WHERE partition_id IN (SELECT partitions_of(queue)) $$;
+		SELECT count(blob) || ' runs, ' || count(*) FILTER (WHERE blob IS NULL) || ' rows'
+		FROM queen.log_txns WHERE partition_id IN (SELECT partitions_of(queue)) $$;
 	CREATE FUNCTION grow_older(queue text, amount interval) RETURNS void LANGUAGE sql AS $$
 		UPDATE queen.log_txns SET pushed_at = pushed_at - amount WHERE partition_id IN (SELECT partitions_of(queue)) $$;
 };
@@ -44,10 +44,10 @@ sub fill
 
 sub all_rejected
 {
-	my ($queue, $count, $what, $database) = @_;
+	my ($queue, $count, $what) = @_;
 
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	is($sql->("SELECT send('$queue', 1, $count) = ids('$queue'); SELECT messages('$queue')", $database), "t\n$count with $count keys", $what);
+	is($sql->("SELECT send('$queue', 1, $count) = ids('$queue'); SELECT messages('$queue')"), "t\n$count with $count keys", $what);
 }
 
 # How many rows of log_txns a call reads.
@@ -235,19 +235,6 @@ like($forms->('deep'), qr/^[12]\d{3} runs, [1-3]?\d{4} rows$/, 'a dropped extens
 $sql->(q{SELECT send('modest', 1, 10000)}, 'greedy');
 like($forms->('modest'), qr/ 0 rows$/, 'but not the last eighth');
 $sql->('DROP DATABASE greedy');
-
-# ---- the tables of version 1.1 ----
-
-foreach my $altered (0, 1)
-{
-	$sql->("CREATE DATABASE old$altered");
-	$sql->(q{CREATE EXTENSION queen VERSION '1.1';} . $helpers . q{SELECT make('q'); SELECT send('q', 1, 10)}, "old$altered");
-	all_rejected('q', 10, 'the tables of 1.1 get a row for each key', "old$altered");
-	$sql->(q{ALTER TABLE queen.log_txns ADD COLUMN note text DEFAULT 'mine'}, "old$altered") if $altered;
-	$sql->(q{ALTER EXTENSION queen UPDATE; SELECT send('q', 1, 20)}, "old$altered");
-	is($sql->(q{SELECT stored('q')}, "old$altered"), $altered ? '0 runs, 20 rows' : '1 runs, 10 rows', "after the update, with $altered columns of users");
-	all_rejected('q', 20, 'old and new keys count', "old$altered");
-}
 
 # ---- a promoted standby with too little memory ----
 

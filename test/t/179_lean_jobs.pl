@@ -64,7 +64,7 @@ fill('deep', 20000, ", ttl => '1 year'");
 is(sql("SELECT FROM queen.collect(); SELECT sum(expired) FROM queen.pg_stat_queen_queues WHERE queue = 'q'"), 3, 'and counted');
 sql("SELECT queen.drop_queue('deep')");
 is(left(), '"never" "postponed" "long" "extended" "leased"', 'they end, unless a consumer has them');
-is(sql("SELECT string_agg(message::text, ' ' ORDER BY dead_id) FROM queen.list_dead('q')"), '"shortened" "requeued" 1 2', 'as dead letters');
+is(sql("SELECT string_agg(message::text, ' ' ORDER BY dead_id) FROM queen.search_dead('q')"), '"shortened" "requeued" 1 2', 'as dead letters');
 pass_days(1);
 is(left(), '"never" "postponed" "long" "extended"', 'the running one ends after its lease');
 pass_days(3);
@@ -107,21 +107,12 @@ is(left(), '[1,2]', 'a restore keeps the text');
 pass_days(8);
 is(left(), '', 'and the expiry');
 
-$database = 'postgres';
-sql('CREATE DATABASE updated; CREATE DATABASE widened');
-foreach my $change ('', 'ALTER TABLE queen.messages ADD COLUMN mine int DEFAULT 1')
-{
-	$database = $change eq '' ? 'updated' : 'widened';
-	sql("CREATE EXTENSION queen VERSION '1.1'; SELECT queen.enqueue('q', '1'); $change; ALTER EXTENSION queen UPDATE; SELECT queen.enqueue_array('q', '{2}')");
-	is(sql("SELECT count(*) FROM queen.list_jobs('q', matching => '\$ > 0')"), 2, "$database: jobs from before and after the update are found");
-	pass_days(8);
-	is(left(), '', "$database: and expire");
-}
-
 # ---- what users have added to the table ----
 
-$database = 'updated';
+sql('CREATE DATABASE added');
+$database = 'added';
 sql(q{
+	CREATE EXTENSION queen;
 	SELECT queen.create_queue('forever', 'work', '{"message_ttl": "off"}');
 	SELECT queen.enqueue('q', '"delivered"');
 	CREATE FUNCTION shorten() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.expires_at := NEW.enqueued_at + '1 day'; RETURN NEW; END $$;
@@ -169,7 +160,7 @@ with_clock(sub { $standby->start });
 pass_days(8);
 is($standby->safe_psql($database, "SELECT message FROM queen.list_jobs('spare', 'expired')"), 7, 'a standby lists an expired job');
 $standby->promote;
-is($standby->safe_psql($database, "CALL queen.maintain(); SELECT message FROM queen.list_dead('spare')"), 7, 'and buries it after its promotion');
+is($standby->safe_psql($database, "CALL queen.maintain(); SELECT message FROM queen.search_dead('spare')"), 7, 'and buries it after its promotion');
 $standby->stop;
 
 check_log($node);

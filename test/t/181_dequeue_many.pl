@@ -29,7 +29,7 @@ BEGIN
 		INSERT INTO done SELECT unnest(ids) WHERE record;
 		COMMIT;
 	END LOOP;
-	PERFORM queen.acknowledge_batch(ids, receipts) WHERE ids IS NOT NULL;
+	PERFORM queen.complete_batch(ids, receipts) WHERE ids IS NOT NULL;
 END
 $$;
 SQL
@@ -127,13 +127,13 @@ my $run = load(
 	work => "CALL work('load', 2, 30, true);");
 finish_load($run, 'no job is delivered twice');
 $sql->(q{SELECT put('load', 500, 300)});
-my $total = $sql->(q{SELECT (SELECT count(*) FROM done) + sum(ready) FROM queen.count_messages('load')});
+my $total = $sql->(q{SELECT (SELECT count(*) FROM done) + count FROM queen.count_jobs('load', 'ready')});
 $sql->(q{CREATE TABLE held AS SELECT message_id, receipt FROM queen.dequeue_many('load', 100, '1 h')});
 kill_and_revive($node, 0);
-is($sql->('SELECT count(*) FILTER (WHERE queen.acknowledge(message_id, receipt)) FROM held'), 100, 'receipts of moved rows outlast a crash');
+is($sql->('SELECT count(*) FILTER (WHERE queen.complete(message_id, receipt)) FROM held'), 100, 'receipts of moved rows outlast a crash');
 $sql->(q{CALL work('load', 100, 100, true)});
 is($sql->('SELECT count(*) + 100 FROM done'), $total, 'every job is delivered');
-is($sql->('SELECT count(*) FROM queen.rollup_drift()'), 0, 'the counts are right');
+is($sql->('SELECT count(*) FROM queen_internal.rollup_drift()'), 0, 'the counts are right');
 
 check_log($node);
 done_testing();

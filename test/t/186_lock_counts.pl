@@ -84,8 +84,8 @@ sub cases
 	my $result = 'array_agg(message_id) AS ids, array_agg(receipt) AS receipts, min(message_id::text) AS id, (array_agg(receipt ORDER BY message_id))[1] AS receipt';
 	my $dequeue = "SELECT $result FROM queen.dequeue('$queue', $n) \\gset\n";
 	my $take = $fill . $dequeue;
-	my $drain = "SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('$queue', 10000);";
-	my $done = "SELECT FROM queen.acknowledge_batch(:'ids', :'receipts');";
+	my $drain = "SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('$queue', 10000);";
+	my $done = "SELECT FROM queen.complete_batch(:'ids', :'receipts');";
 
 	return (
 		(map { [ @$_, $drain ] } @adding),
@@ -93,8 +93,9 @@ sub cases
 		[ 'dequeue, toasted', $dequeue, "$plain{'enqueue, toasted'};", $done ],
 		[ 'dequeue, retries', $dequeue, "$take SELECT count(queen.retry(i, r, '0')) FROM unnest(:'ids'::uuid[], :'receipts'::uuid[]) u (i, r); $fill", $done . $drain ],
 		[ 'dequeue_many, ack', "SELECT $result FROM queen.dequeue_many('$queue', $n, message_ids => :'ids', receipts => :'receipts') \\gset\n", $take . $fill, $done ],
-		[ 'acknowledge_batch', $done, $take ],
-		(map { [ $_, "SELECT FROM queen.$_(:'id', :'receipt');", $take, $done . $drain ] } qw(acknowledge complete reject requeue fail)),
+		[ 'complete_batch', $done, $take ],
+		(map { [ $_, "SELECT FROM queen.$_(:'id', :'receipt');", $take, $done . $drain ] } qw(complete requeue fail)),
+		[ 'retry, default delay', "SELECT FROM queen.retry(:'id', :'receipt');", $take, $done . $drain ],
 		(map { [ $_, "SELECT FROM queen.$_(:'id', :'receipt', '1 h');", $take, $done ] } qw(retry postpone change_visibility)));
 }
 
@@ -163,12 +164,12 @@ for (
 	[ 'limited_log', 'pop_many, ack', 0 ],
 	[ 'limited_work', 'enqueue_array', 0 ],
 	[ 'limited_work', 'dequeue', 1 ],
-	[ 'limited_work', 'acknowledge_batch', 0 ],
+	[ 'limited_work', 'complete_batch', 0 ],
 	[ 'keyed_work', 'enqueue_array', 0 ],
 	[ 'keyed_work', 'dequeue', 2 ],
-	[ 'keyed_work', 'acknowledge_batch', 0 ],
+	[ 'keyed_work', 'complete_batch', 0 ],
 	[ 'full_work', 'dequeue', 6 ],
-	[ 'full_work', 'acknowledge_batch', 0 ])
+	[ 'full_work', 'complete_batch', 0 ])
 {
 	my ($queue, $call, $each) = @$_;
 	my ($one, $hundred) = map { $counts{$queue}{$call}{$_}{times}{queen_limits} // 0 } 1, 100;

@@ -2,7 +2,6 @@
 # after them, and one more call counts the index entries that it reads.
 # The wall clock is stopped, so no scan begins at the bottom, where it would find what a mark has wrongly passed.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -1,6 +1,5 @@
 # CALL queen.worker_wait(), and who can speak for or see a worker. Waits last an hour, so one that misses its end hangs.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -101,7 +100,7 @@ is($node->safe_psql('latin', q{
 		CREATE EXTENSION queen; SELECT FROM queen.enqueue('q', '1');
 		SELECT FROM json_to_recordset(queen.worker_take(NULL, '{q}') -> 'deliveries') d (id json, lease json),
 			queen.worker_report(NULL, format('[{"id": %s, "lease": %s, "outcome": "fail", "error": "\u00e9\u4e16!"}]', id, lease)::json);
-		SELECT error LIKE chr(233) || '_%!' FROM queen.list_dead('q')}),
+		SELECT error LIKE chr(233) || '_%!' FROM queen.search_dead('q')}),
 	't', 'an error is recorded even if the encoding lacks one of its characters');
 
 sql(q{SELECT queen.enqueue('full', '1'), queen.push('full log', '1'), queen.subscribe('full log', 'g')});

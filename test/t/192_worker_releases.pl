@@ -1,6 +1,5 @@
 # Cron rules through a rolling deployment, a restart of the server, and a rollback.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -1,6 +1,5 @@
 # A wait's reports share the next flush, and are durable before the worker hears of them.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

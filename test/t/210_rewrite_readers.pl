@@ -84,9 +84,8 @@ is_complete_after_waiting(@$_) foreach (
 	[ "list_partitions('log')", 'log_partitions' ],
 	[ "list_groups('log')", 'log_groups' ],
 	[ "list_key_limits('work')", 'key_limits' ],
-	[ "list_dead('work')", 'dead_letters' ],
+	[ "search_dead('work')", 'dead_letters' ],
 	[ "list_jobs('work', 'completed')", 'finished_jobs' ],
-	[ 'list_queues()', 'queues' ],
 	[ 'describe_queues()', 'queues' ]);
 
 like(($node->psql('postgres', q{BEGIN; DECLARE c CURSOR FOR SELECT queen.export_queue('work'); MOVE 1 IN c; TRUNCATE queen.dead_letters; MOVE ALL IN c}))[2],

@@ -112,7 +112,7 @@ is(wait_until(sub { popped('delayed') }, 'the delay'), '1 2', 'each message is d
 is(wait_until(sub { popped($_) }, $_), 1, "queue $_ goes on") foreach qw(lone window leased retried extended);
 is(sql(q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('jobs');} x 3), "t\nt\nt", 'so do leased, retried and postponed jobs');
 is(kept('short'), 3, 'retention deletes on time');
-is(sql(q{SELECT message FROM queen.list_dead('dead')}), 1, 'a dead letter from the future does not keep later ones');
+is(sql(q{SELECT message FROM queen.search_dead('dead')}), 1, 'a dead letter from the future does not keep later ones');
 # signals find a job by its key for as long as it is queued
 sql(q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('job keys', 10)});
 keeper_achieves(q{SELECT NOT EXISTS (TABLE queen.log_txns) AND NOT EXISTS (TABLE queen.job_keys)}, 'dedup keys expire');

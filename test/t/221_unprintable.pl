@@ -37,7 +37,7 @@ enqueue_batch('jobs', jsonb_build_array(HUGE))
 enqueue_many('jobs', jsonb_build_array(jsonb_build_object('message', HUGE)))
 enqueue_array('jobs', ARRAY['[' || repeat('1e131071,', 8300) || '1]'])
 schedule('log', 'k', HUGE, delay => '1 h')
-schedule_cron('log', 'k', '@daily', HUGE)
+declare_cron('log', 'k', '@daily', HUGE)
 run_job('jobs', message_id, message => HUGE) FROM queen.messages
 complete(message_id, receipt, HUGE) FROM queen.dequeue('jobs')
 import_queue('copy', replace(line, '"message":1', '"message":[' || repeat('1e131071,', 8300) || '1]'), new_ids => true) FROM queen.export_queue('jobs') line
@@ -62,7 +62,7 @@ is(sql('SELECT item, object FROM queen.verify()'), "message|message $id in messa
 sql(q{SELECT queen.push('log', '1')});
 my $position = sql(q{SELECT resume_after FROM queen.follow('log', after => 'now')});
 sql("SELECT queen.nack(lease, dead => true) FROM queen.pop('log');
-	UPDATE queen.dead_letters SET message = $huge; SELECT queen.redrive('log')");
+	UPDATE queen.dead_letters SET message = $huge; SELECT queen.retry_dead('log', before => 'infinity')");
 my $log_id = sql(q{SELECT message_id FROM queen.peek('log') WHERE msg_offset = 1});
 like(error_of("SELECT FROM queen.$_"), qr/54000: message $log_id is too large to be printed/, "$_ names a stored message")
 	foreach "pop_many('log')", "export_queue('log')", "follow('log', after => '$position')";

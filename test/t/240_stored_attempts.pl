@@ -41,7 +41,7 @@ foreach my $call (qw(dequeue dequeue_many))
 
 	sql(qq{SELECT queen.create_queue('$call', 'work', '{"retry_delay": 0}'), queen.enqueue('$call', '1')});
 	is(at_end_of("SAVEPOINT s; $take; RELEASE s", 'ROLLBACK', $take), '', "$call leaves a job whose rollback is being counted");
-	is(at_end_of("SELECT queen.reject(message_id, receipt) FROM queen.dequeue('$call')", 'COMMIT', $take), '',
+	is(at_end_of("SELECT queen.retry(message_id, receipt) FROM queen.dequeue('$call')", 'COMMIT', $take), '',
 		'and one whose count has just been stored');
 	is(wait_until(sub { sql($take) }, 'the job'), 3, 'each attempt counts once');
 }

@@ -1,6 +1,5 @@
 # An idle database holds no process. Its statistics stay true, and a commit wakes it.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

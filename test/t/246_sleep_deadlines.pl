@@ -1,6 +1,5 @@
 # A sleeping database is woken for everything that time brings, and by every way of changing it.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

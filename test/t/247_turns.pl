@@ -1,6 +1,5 @@
 # More busy databases than the budget has processes: all are served, and the server keeps its other worker slots.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

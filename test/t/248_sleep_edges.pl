@@ -1,6 +1,5 @@
 # What must not keep a database awake, and what must not be lost when its workers come and go.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -91,7 +90,7 @@ becomes_true('its lease is cut', q{SELECT max(visible_at) < now() + '1 h' FROM q
 
 # ---- rules ----
 
-ask(q{SELECT queen.enqueue('later', '1', delay => '10 min'), queen.schedule_cron('log', 'k', '@every 1000h', '1')});
+ask(q{SELECT queen.enqueue('later', '1', delay => '10 min'), queen.declare_cron('log', 'k', '@every 1000h', '1')});
 fall_asleep();
 $other->query_safe('BEGIN; LOCK queen.log_timer_rules IN SHARE MODE');
 advance_clock(600);

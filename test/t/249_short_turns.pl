@@ -1,6 +1,5 @@
 # Workers that leave as soon as they may: nothing restarts them in vain, and making way is no failure.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

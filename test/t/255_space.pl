@@ -67,19 +67,19 @@ $dump->quit;
 
 my $load = load($node, '-c 2 -R 40', light => q{
 	SELECT queen.enqueue('light', '1');
-	SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('light');
+	SELECT queen.complete(message_id, receipt) FROM queen.dequeue('light');
 });
 shrinks('messages', 'a table and its indexes shrink while they are in use');
 shrinks('log_segments', '... and so does a TOAST table');
 stop_load($load);
 finish_load($load, 'no call fails meanwhile');
-sql(q{SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('light', 100)});
+sql(q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('light', 100)});
 wait_for_sql($node, 'SELECT count(*) = 0 FROM pg_index WHERE NOT indisvalid', 'the invalid index to be dropped');
 
 my ($wal) = run_command([ 'pg_waldump', '--rmgr=Storage', "--start=$start", '--path=' . $node->data_dir ]);
 cmp_ok($blocks - ($wal =~ /TRUNCATE $file to (\d+) blocks/)[0], '<=', 1024, 'a file is shortened in small steps');
 is(sql($rows), $before, 'the rows that were moved are unchanged');
-is($worker->query_safe("SELECT queen.acknowledge($delivery)"), 't', 'a receipt is still valid in the session that knew its row');
+is($worker->query_safe("SELECT queen.complete($delivery)"), 't', 'a receipt is still valid in the session that knew its row');
 is(sql(q{SELECT string_agg(message::text, '') FROM queen.dequeue('jobs', 10)}), '2345', 'jobs keep their order');
 is(sql(q{SELECT string_agg(message::text, '') FROM queen.dequeue('retries', 10)}), '12345', '... also those that are due at the same time');
 is(sql("SELECT count(payload) FROM queen.follow('log', after => '$position')"), '0', 'a follower does not get a moved message again');

@@ -53,7 +53,7 @@ sub drains
 	wait_until(sub {
 		error_of(q{
 			DO $$ BEGIN LOOP
-				PERFORM queen.acknowledge(message_id, receipt) FROM queen.dequeue('jobs', 20);
+				PERFORM queen.complete(message_id, receipt) FROM queen.dequeue('jobs', 20);
 				EXIT WHEN NOT FOUND;
 				COMMIT;
 			END LOOP; END $$}) eq '';

@@ -29,7 +29,7 @@ sub fill
 		SELECT count(queen.push_bytes('$name log', bytes, n::text)), count(queen.schedule_bytes('$name log', n::text, bytes, now() + '1 day')) $each;
 		SELECT count(queen.enqueue_bytes('$name jobs', bytes)) $each, generate_series(1, 3);}
 		  . qq{
-		SELECT count(queen.acknowledge(message_id, receipt)) FROM queen.dequeue('$name jobs', 1000, '1 h');
+		SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('$name jobs', 1000, '1 h');
 		SELECT count(queen.fail(message_id, receipt)) FROM queen.dequeue('$name jobs', 1000, '1 h');} x ($count / 1000));
 }
 
@@ -42,7 +42,7 @@ my $before = contents();
 
 my $load = load($node, '-c 3 -R 60', light => q{
 	SELECT queen.enqueue('light', '1'), queen.enqueue('light', '2', delay => '10 ms'), queen.push('light log', '1');
-	SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('light', 5);
+	SELECT queen.complete(message_id, receipt) FROM queen.dequeue('light', 5);
 	SELECT count(*) FROM queen.pop('light log', auto_ack => true);
 });
 wait_for_sql($node, 'SELECT NOT ' . listed('bloat', 'messages'), 'the turnover to be known');

@@ -13,26 +13,21 @@ use Test::More;
 my $node = new_node('main', no_extension => 1);
 my @dump = ('pg_dump', '-U', 'app');
 
-$node->safe_psql('postgres', 'CREATE ROLE app LOGIN; CREATE ROLE shop; CREATE DATABASE fresh OWNER app; CREATE DATABASE updated OWNER app');
+$node->safe_psql('postgres', 'CREATE ROLE app LOGIN; CREATE ROLE shop; CREATE DATABASE fresh OWNER app');
 my $has_cluster = $node->safe_psql('postgres', "SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'");
 my @extensions = ('queen', $has_cluster ? 'queen_cluster' : ());
 
-$node->safe_psql($_, 'CREATE SCHEMA queen CREATE SEQUENCE unrelated') foreach qw(fresh updated);
+$node->safe_psql('fresh', 'CREATE SCHEMA queen CREATE SEQUENCE unrelated');
 $node->safe_psql('fresh', "CREATE EXTENSION $_ CASCADE") foreach @extensions;
-$node->safe_psql('updated', "CREATE EXTENSION $_ VERSION '1.2' CASCADE") foreach @extensions;
-$node->safe_psql($_, "SELECT queen.enqueue('q', '1'), queen.grant_producer('shop', queue => 'q')") foreach qw(fresh updated);
-$node->safe_psql('updated', "ALTER EXTENSION $_ UPDATE") foreach @extensions;
+$node->safe_psql('fresh', "SELECT queen.enqueue('q', '1'), queen.grant_producer('shop', queue => 'q')");
 
-foreach my $database (qw(fresh updated))
-{
-	is($node->safe_psql($database, "SELECT has_sequence_privilege('app', 'queen.unrelated', 'SELECT'); DROP SEQUENCE queen.unrelated"),
-		'f', "$database: other sequences in the schema stay closed");
-	$node->command_like([ @dump, '--schema-only', $database ], qr/\A(?!.*setval).*GRANT USAGE ON SCHEMA queen TO shop/s,
-		"$database: the schema is dumped with its grants, and without the values of sequences");
-	is($node->safe_psql($database, q{
-		SELECT count(*) FROM pg_class WHERE relnamespace::regnamespace::text ~ '^queen' AND relkind = 'r' AND has_any_column_privilege('app', oid, 'SELECT')}),
-		0, "$database: the owner can read no table");
-}
+is($node->safe_psql('fresh', "SELECT has_sequence_privilege('app', 'queen.unrelated', 'SELECT'); DROP SEQUENCE queen.unrelated"),
+	'f', 'other sequences in the schema stay closed');
+$node->command_like([ @dump, '--schema-only', 'fresh' ], qr/\A(?!.*setval).*GRANT USAGE ON SCHEMA queen TO shop/s,
+	'the schema is dumped with its grants, and without the values of sequences');
+is($node->safe_psql('fresh', q{
+	SELECT count(*) FROM pg_class WHERE relnamespace::regnamespace::text ~ '^queen' AND relkind = 'r' AND has_any_column_privilege('app', oid, 'SELECT')}),
+	0, 'the owner can read no table');
 $node->command_checks_all([ @dump, 'fresh' ], 1, [], [qr/permission denied for table/], 'a full dump fails, rather than omit messages');
 $node->command_ok([ @dump, '--exclude-table-data=queen*.*', '-f', $node->basedir . '/dump', 'fresh' ], '… unless they are excluded');
 $node->safe_psql('postgres', "CREATE DATABASE restored OWNER app;\n\\c restored\n" . slurp_file($node->basedir . '/dump'));
@@ -67,10 +62,6 @@ SKIP:
 }
 $node->command_fails([ @dump, 'told' ], 'revoke_backup takes it all back');
 $node->command_ok([ @dump, '--schema-only', 'told' ], '... but for the schema');
-
-$node->safe_psql('postgres', 'CREATE DATABASE earlier OWNER app');
-$node->safe_psql('earlier', q{CREATE EXTENSION queen VERSION '1.3'; GRANT SELECT ON ALL TABLES IN SCHEMA queen TO app; ALTER EXTENSION queen UPDATE});
-$node->command_ok([ @dump, 'earlier' ], 'a role that could dump before an update still can');
 
 check_log($node);
 done_testing();

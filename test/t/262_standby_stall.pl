@@ -1,6 +1,5 @@
 # While a synchronous standby is away, calls and commits wait for those that wait for it, beyond queen.flush_timeout.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -33,14 +33,14 @@ is(logged(q{
 	SELECT queen.fail(message_id, receipt) FROM queen.dequeue('w', 4);
 	SELECT queen.cancel_job('w', queen.enqueue('w', '0')), queen.cancel('l', 't1'), queen.cancel_prefix('l', 't2');
 	SELECT count(*) FROM queen.pop('l', 'g', auto_ack => true);
-	SELECT queen.seek('l', 'g', 0), queen.configure('w', '{"message_ttl": "2 h", "keep_finished": "1 h", "on_expiry": "dead"}'), queen.purge_dead('l'), queen.drop_queue('none');
+	SELECT queen.seek('l', 'g', 0), queen.configure('w', '{"message_ttl": "2 h", "keep_finished": "1 h", "on_expiry": "dead"}'), queen.delete_dead('l', before => 'infinity'), queen.drop_queue('none');
 	CREATE TABLE mine (); TRUNCATE mine}), '', 'routine calls, and those that destroy nothing');
 is(logged("BEGIN; SELECT queen.drop_queue('w'); ROLLBACK"), '', 'a rollback');
 is(logged("BEGIN; SELECT queen.skip('l', 'g', 'Default'); SAVEPOINT a; SAVEPOINT b; SELECT queen.drop_queue('w'); RELEASE b; ROLLBACK TO a; COMMIT"),
 	line('skipped messages for consumer group "g" of queue "l"', ', count 1'), 'skip, beside a savepoint that is rolled back');
 
 foreach my $case (
-	[ "SELECT queen.purge_dead('w', dead_ids => ARRAY[dead_id]) FROM (SELECT * FROM queen.list_dead('w') LIMIT 3) d", 'deleted dead letters of queue "w"', ', count 3' ],
+	[ "SELECT queen.delete_dead('w', containing => message) FROM (SELECT * FROM queen.search_dead('w') LIMIT 3) d", 'deleted dead letters of queue "w"', ', count 3' ],
 	[ "SELECT queen.delete_dead('w', before => now())", 'deleted dead letters of queue "w"', ', count 1' ],
 	[ "SELECT queen.cancel_jobs('w', state => 'ready')", 'cancelled jobs of queue "w"', ', count 4' ],
 	[ "SELECT queen.cancel_prefix('l', 't')", 'cancelled timers of queue "l"', ', count 7' ],

@@ -1,6 +1,5 @@
 # Timers that keep failing, here at the wraparound limit, are logged and listed as a problem until they fire again.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -1,6 +1,5 @@
 # Deleting messages from a proxy's outbox is logged.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

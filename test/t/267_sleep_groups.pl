@@ -1,6 +1,5 @@
 # Consumers that wait in a sleeping database are recorded as active, by a keeper only if they cannot do it themselves.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -76,7 +76,7 @@ is(shown('times', 'failed, last_error, last_cause'), '5||', 'an erasure clears t
 sql(q{SELECT add('handled', 'A', 1); SELECT queen.worker_report(NULL, json_build_array(json_build_object(
 	'id', message_id, 'lease', receipt, 'outcome', 'complete', 'error', 'discarded'))) FROM queen.dequeue('handled')});
 is(shown('handled', 'completed, failed, dead, last_error'), '0|1|0|discarded', 'a job that is completed with an error has failed');
-is(sql(q{SELECT rejected FROM queen.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'handled'}), 1, '... for its queue, too');
+is(sql(q{SELECT rejected FROM queen_internal.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'handled'}), 1, '... for its queue, too');
 sql(q{SELECT work('names', NULL, 1), work('names', '', 1), work('names', repeat('x', 200) || n, 1, repeat('y', 100000)) FROM generate_series(1, 2) n});
 is(shown('names', 'length(type), completed, failed, length(last_error)'), "200|0|2|255\n|4|0|", 'long types and errors are cut, and an empty type is none');
 sql(q{SELECT queen.enqueue('bare', '{"task": "shop.add", "args": []}'), queen.enqueue_array('bare', ARRAY['{"job_class": "MailJob", "arguments": []}']);

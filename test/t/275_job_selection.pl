@@ -110,7 +110,7 @@ foreach (
 	[ 'a corrected class that is not the type', run_job(q{message => '{"job_class": "D"}'}), 'ready:C' ],
 	[ 'a replacement', report(q{'outcome', 'replace', 'send', '[{"queue": "life", "message": 1, "type": "E"}]'}), 'ready:E' ],
 	[ 'death', report(q{'outcome', 'fail'}), 'dead:E' ],
-	[ 'redrive', q{SELECT queen.redrive('life'), queen.configure('life', '{"keep_finished": "1 h"}')}, 'ready:E' ],
+	[ 'retry_dead', q{SELECT queen.retry_dead('life', before => 'infinity'), queen.configure('life', '{"keep_finished": "1 h"}')}, 'ready:E' ],
 	[ 'completion', report(q{'outcome', 'complete'}), 'completed:E' ])
 {
 	sql($_->[1]);
@@ -118,7 +118,6 @@ foreach (
 }
 sql(qq{
 	SELECT queen.declare_cron('rules', 'a', '\@yearly', '1', options => '{"type": "A"}');
-	SELECT queen.schedule_cron('rules', 'a', '\@yearly', '2');
 	SELECT queen.worker_declare($worker, '{"cron": {"prefix": "b", "rules": [{"queue": "rules", "name": "b", "cron": "\@yearly", "type": "B"}]}}');
 	SELECT queen.run_job(queue, message_id) FROM queen.list_jobs('rules');
 	CREATE TABLE exported AS SELECT string_agg(line, chr(10)) AS lines FROM queen.export_queue('rules') line;
@@ -171,13 +170,6 @@ is(sql("SELECT failure(\$\$SELECT queen.$_->[0]\$\$)"), $_->[1] // '22023', $_->
   [q{cancel_jobs('many', headers => '{"queen_id_suffix": "1"}')}], [q{job_type('1', NULL, '{"a": 1}')}], [q{job_arguments('1', '{"a": 1}')}],
   [q{list_job_causes('many', 'broken')}], [q{list_job_causes('many', options => '{"after": "x"}')}], [q{list_job_causes('many', options => '{"max_examined": 0}')}],
   [ q{list_job_causes('many', NULL)}, '22004' ], [ q{list_job_causes('log')}, '42809' ], [ q{list_job_causes('absent')}, '42704' ];
-
-$node->safe_psql('postgres', 'CREATE DATABASE old');
-is( $node->safe_psql('old', q{
-		CREATE EXTENSION queen VERSION '1.2';
-		SELECT count(*) FROM queen.enqueue_many('q', '[{"message": {"job_class": "A"}}, {"message": 1, "type": "A"}, {"message": 2}]');
-		SELECT count(*) FROM queen.list_jobs('q', headers => '{"queen_type": "A"}')}),
-	"3\n2", 'types work before the extension is updated');
 
 $session->quit;
 check_log($node);

@@ -20,7 +20,7 @@ sub as_ann { return sql("SET ROLE ann; $_[0]; RESET ROLE") }
 sql(q{
 	CREATE ROLE ann;
 	CREATE ROLE bob;
-	SELECT queen.push(p || '.log', '1'), queen.enqueue(p || '.work', '1'), queen.schedule_cron(p || '.log', 'k', '@yearly', '1') FROM unnest('{a, b}'::text[]) p;
+	SELECT queen.push(p || '.log', '1'), queen.enqueue(p || '.work', '1'), queen.declare_cron(p || '.log', 'k', '@yearly', '1') FROM unnest('{a, b}'::text[]) p;
 	SELECT queen.subscribe(p || '.log', 'default'), queen.fail(message_id, receipt) FROM unnest('{a, b}'::text[]) p, queen.dequeue(p || '.work');
 	SELECT queen.collect();
 	CREATE FUNCTION outcome(statement text) RETURNS text LANGUAGE plpgsql AS $$
@@ -31,12 +31,12 @@ sql(q{
 		RETURN SQLSTATE;
 	END $$;
 	CREATE TABLE calls AS
-	SELECT proname, proargnames[1] = 'queue' AND pronargs > 0 AS has_queue, format('SELECT * FROM queen.%s(%s)', proname, (
+	SELECT proname, proargnames[1] = 'queue' AND pronargs > 0 AS has_queue, format('SELECT * FROM %s.%s(%s)', pronamespace::regnamespace, proname, (
 		SELECT string_agg(quote_literal(CASE name
-			WHEN 'queue' THEN CASE WHEN proname ~ 'job|key|steps|count_messages' THEN '%s.work' ELSE '%s.log' END
+			WHEN 'queue' THEN CASE WHEN proname ~ 'job|key|steps' THEN '%s.work' ELSE '%s.log' END
 			WHEN 'message_id' THEN '00000000-0000-7000-8000-000000000000' ELSE 'default' END), ', ' ORDER BY n)
 		FROM unnest(proargnames[:pronargs]) WITH ORDINALITY a (name, n) WHERE n <= pronargs - pronargdefaults OR name = 'queue')) AS call
-	FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND prokind = 'f' AND proname IN (SELECT queen.list_reader_rights());
+	FROM pg_proc WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace) AND prokind = 'f' AND proname IN (SELECT queen.list_reader_rights());
 	GRANT SELECT ON calls TO PUBLIC;
 	CREATE FUNCTION privileges(role regrole) RETURNS text RETURN (
 		SELECT string_agg(name, ' ' ORDER BY name) FROM pg_shdepend, pg_describe_object(classid, objid, 0) name
@@ -45,7 +45,7 @@ sql(q{
 sql(q{SELECT queen.grant_reader('ann')});
 is( sql(q{
 		SELECT routine FROM queen.list_rights() FULL JOIN queen.list_reader_rights() r ON r = routine
-		WHERE right_of <> 'public' AND has_function_privilege('ann', to_regproc('queen.' || routine), 'EXECUTE') <> (r IS NOT NULL)}),
+		WHERE right_of <> 'public' AND has_function_privilege('ann', coalesce(to_regproc('queen.' || routine), to_regproc('queen_internal.' || routine)), 'EXECUTE') <> (r IS NOT NULL)}),
 	'', 'a reader has the functions that are listed, and no others');
 sql('BEGIN READ ONLY');
 is(as_ann(q{SELECT count(*) > 35, string_agg(proname, ' ') FILTER (WHERE outcome(format(call, 'b')) <> 'ok') FROM calls}), 't|', 'all work in a read-only transaction');
@@ -55,16 +55,16 @@ sql('COMMIT');
 sql(q{SELECT queen.revoke_reader('ann'), queen.grant_reader('ann', queue_prefix => 'a.')});
 is(as_ann(q{SELECT proname FROM calls WHERE outcome(format(call, 'a')) <> 'ok' OR has_queue AND outcome(format(call, 'b')) <> '42501'}), '', 'a limited reader');
 is(as_ann("SELECT DISTINCT left(queue, 1) FROM queen.$_ WHERE queue IS NOT NULL"), 'a', "$_ shows it its queues")
-  foreach qw{pg_stat_queen_queues pg_stat_queen_groups pg_stat_queen_job_types list_queues() describe_queues() list_queue_stats() list_problems()};
+  foreach qw{pg_stat_queen_queues pg_stat_queen_groups pg_stat_queen_job_types describe_queues() list_queue_stats() list_problems()};
 
 sql(q{SELECT queen.grant_admin('ann', queue => 'b.work')});
 is(as_ann("SELECT outcome(\$\$SELECT queen.$_\$\$)"), '42501', "an admin of another queue may not call $_")
   foreach "purge_queue('a.work')", "dequeue('a.work')", "pop('a.log')", "enqueue('a.work', '1')";
-my $rights = q{SELECT string_agg(r, ' ') FROM unnest('{reader, producer, consumer, admin, list_dead, pause, verify}'::text[]) r WHERE queen.has_right(r, %s)};
+my $rights = q{SELECT string_agg(r, ' ') FROM unnest('{reader, producer, consumer, admin, search_dead, pause, verify}'::text[]) r WHERE queen.has_right(r, %s)};
 is(as_ann(sprintf $rights, $_->[0]), $_->[1], "has_right for $_->[0]")
-  foreach [ "'a.work'", 'reader list_dead' ], [ "'c'", '' ], map { [ $_, 'reader producer consumer admin list_dead pause' ] } "'b.work'", 'NULL';
+  foreach [ "'a.work'", 'reader search_dead' ], [ "'c'", '' ], map { [ $_, 'reader producer consumer admin search_dead pause' ] } "'b.work'", 'NULL';
 sql('REVOKE EXECUTE ON FUNCTION queen.purge_queue FROM ann');
-is(as_ann(sprintf $rights, "'b.work'"), 'reader producer consumer list_dead pause', '... with a part of a right');
+is(as_ann(sprintf $rights, "'b.work'"), 'reader producer consumer search_dead pause', '... with a part of a right');
 is(as_ann(q{SELECT outcome($$SELECT queen.has_right('owner')$$)}), '22023', '... and an unknown one');
 
 # Each history must end with the same grants and privileges as the plain grants after it.
@@ -103,7 +103,7 @@ sql(q{SELECT queen.revoke_admin('bob'), queen.grant_reader('ann'), queen.grant_r
 $node->safe_psql('postgres', 'CREATE DATABASE restored');
 my ($dump) = run_command([ 'pg_dump', $node->connstr('postgres') ]);
 $node->safe_psql('restored', "$dump\nSELECT queen.update_grants()");
-is($node->safe_psql('restored', 'SELECT role, right_of, queue FROM queen.list_grants(); SET ROLE bob; SELECT queue FROM queen.list_queues()'),
+is($node->safe_psql('restored', 'SELECT role, right_of, queue FROM queen.list_grants(); SET ROLE bob; SELECT queue FROM queen.describe_queues()'),
 	"ann|pause|\nann|reader|\nbob|reader|a.log\na.log", 'a dump keeps the grants');
 
 $session->quit;

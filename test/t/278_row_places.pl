@@ -21,7 +21,7 @@ sub jobs_of { return sql("SELECT count(*) FROM queen.list_jobs('$_[0]')") }
 
 sub start_over
 {
-	sql('SELECT queen.drop_queue(queue) FROM queen.list_queues(); DELETE FROM queen.messages');
+	sql('SELECT queen.drop_queue(queue) FROM queen.describe_queues(); DELETE FROM queen.messages');
 	wait_until(sub { sql(q{CALL queen.maintain(); VACUUM (TRUNCATE, INDEX_CLEANUP ON) queen.queues, queen.messages; SELECT pg_relation_size('queen.queues') + pg_relation_size('queen.messages')}) == 0 },
 		'the tables to be truncated');
 }

@@ -81,15 +81,6 @@ is(kept_after('sought', 25), 1, "an uncommitted seek to before a group's start k
 $seeker->query_safe('ROLLBACK');
 is(kept_after('sought', 0), 0, 'until it rolls back');
 
-ask(q{DROP EXTENSION queen_test; DROP EXTENSION queen; CREATE EXTENSION queen VERSION '1.2'; ALTER TABLE queen.log_cursors ADD mine int});
-push_to('old', 3);
-complete('old', 'a');
-is(kept_after('old', 25), 2, 'the tables of 1.2 are served');
-complete('old', 'a');
-ask('ALTER EXTENSION queen UPDATE');
-complete('old', 'a');
-is(kept_after('old', 23) . kept_after('old', 2), '10', 'only what was completed before the update counts from its push');
-
 $_->quit for $session, $seeker;
 check_log($node);
 done_testing();

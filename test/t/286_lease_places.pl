@@ -38,29 +38,24 @@ foreach my $table (qw(plain altered))
 		"cursors that are leased together stay on their pages of the $table table");
 }
 
-foreach my $version (qw(1.0 1.2 1.3))
-{
-	sql(qq{DROP EXTENSION queen CASCADE; CREATE EXTENSION queen VERSION '$version';
-		SELECT queen.create_queue('q'), queen.subscribe('q', 'a'), queen.subscribe('q', 'b')});
-
-	my $leases = leases_of('a,b');
-	is(sql("SELECT queen.ack_all($leases || $leases)") . ' ' . lags(), '200 0 0', "$version: leases of two groups, each listed twice, count once");
-
-	$leases = leases_of('a,b');
-	sql("BEGIN; SAVEPOINT s; SELECT queen.ack_all($leases); ROLLBACK TO s");
-	is(sql("SELECT queen.ack_all($leases); COMMIT"), 200, "$version: an ack is repeated after a rollback to a savepoint");
-
-	$leases = leases_of('a,b');
-	$node->safe_psql('postgres', "SELECT count(queen.extend(l, '2 h')) FROM unnest($leases) l, generate_series(1, 17); VACUUM queen.log_cursors");
-	is(sql("SELECT queen.ack_all($leases)"), 200, "$version: leases are found in a later era, after VACUUM");
-
-	sql('ALTER TABLE queen.log_cursors ADD mine int DEFAULT 7; ALTER TABLE queen.log_cursors ALTER mine DROP DEFAULT');
-	$leases = leases_of('a,b');
-	$node->safe_psql('postgres', 'ALTER EXTENSION queen UPDATE') if $version eq '1.2';
-	is(sql("SELECT queen.ack_all($leases); SELECT count(mine) FROM queen.log_cursors"), "200\n200", "$version: and in an altered table");
-}
+sql(q{DROP EXTENSION queen CASCADE; CREATE EXTENSION queen; SELECT queen.create_queue('q'), queen.subscribe('q', 'a'), queen.subscribe('q', 'b')});
 
 my $leases = leases_of('a,b');
+is(sql("SELECT queen.ack_all($leases || $leases)") . ' ' . lags(), '200 0 0', 'leases of two groups, each listed twice, count once');
+
+$leases = leases_of('a,b');
+sql("BEGIN; SAVEPOINT s; SELECT queen.ack_all($leases); ROLLBACK TO s");
+is(sql("SELECT queen.ack_all($leases); COMMIT"), 200, 'an ack is repeated after a rollback to a savepoint');
+
+$leases = leases_of('a,b');
+$node->safe_psql('postgres', "SELECT count(queen.extend(l, '2 h')) FROM unnest($leases) l, generate_series(1, 17); VACUUM queen.log_cursors");
+is(sql("SELECT queen.ack_all($leases)"), 200, 'leases are found in a later era, after VACUUM');
+
+sql('ALTER TABLE queen.log_cursors ADD mine int DEFAULT 7; ALTER TABLE queen.log_cursors ALTER mine DROP DEFAULT');
+$leases = leases_of('a,b');
+is(sql("SELECT queen.ack_all($leases); SELECT count(mine) FROM queen.log_cursors"), "200\n200", 'and in an altered table');
+
+$leases = leases_of('a,b');
 sql(q{SELECT queen.unsubscribe('q', 'b')});
 is(sql("SELECT queen.release_all($leases)"), 100, 'the lease of a group that is gone does not get the row of the group before it');
 

@@ -1,6 +1,5 @@
 # A lock timeout that expires while an index page is locked is raised only later. It must not fail a worker's call.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -42,7 +42,7 @@ sql(q{
 	SELECT queen.fail(message_id, receipt, content(9000)) FROM queen.dequeue('kept', 1, '1 h');
 	SELECT queen.enqueue_bytes('kept', content(9000)::bytea);
 	SELECT queen.enqueue('kept', content(1000)::jsonb, delay => '1 h');
-	SELECT queen.schedule_cron('log', 'rule', '@daily', content(9000)::jsonb)});
+	SELECT queen.declare_cron('log', 'rule', '@daily', content(9000)::jsonb)});
 my $everywhere = q{
 	SELECT DISTINCT unnest(ARRAY[method(m.payload), method(f.message), method(f.result), method(d.message), method(d.error), method(a.error), method(r.message)])
 	FROM queen.messages m, queen.finished_jobs f, queen.dead_letters d, queen.job_attempts a, queen.log_timer_rules r WHERE a.error IS NOT NULL};
@@ -73,35 +73,8 @@ new_database('lacking', q{
 sql("$pglz $dump");
 is(sql("$with_lz4; $everywhere"), "0\npglz", 'a server without lz4 restores the same dump');
 
-new_database('chosen', "$pglz CREATE EXTENSION queen VERSION '1.2'; ALTER EXTENSION queen UPDATE");
-is(sql($with_lz4), '0', 'an update follows a default that was set');
-sql("DROP EXTENSION queen; $pglz CREATE EXTENSION queen");
-is(sql("$pglz $functions $enqueue $methods"), 'none none pglz', 'so does an installation');
-
-new_database('updated', "CREATE EXTENSION queen VERSION '1.2'; $pglz $functions $enqueue");
-is(sql("ALTER EXTENSION queen UPDATE; $enqueue $methods"), "none none pglz none $medium $large", 'after an update, new jobs are compressed like this');
-is(sql(q{SELECT count(*), count(DISTINCT message) FROM queen.dequeue('q', 10)}), '6|3', 'old and new jobs are delivered alike');
-
-foreach ([ 'COMPRESSION pglz', 'pglz' ], [ 'STORAGE EXTERNAL', 'none' ])
-{
-	my ($choice, $method) = @$_;
-
-	sql("DROP EXTENSION queen; CREATE EXTENSION queen VERSION '1.2'; ALTER TABLE queen.messages ALTER message_text SET $choice");
-	is(sql("ALTER EXTENSION queen UPDATE; $enqueue $methods"), "none none $method", "a column keeps $choice");
-}
-
-SKIP:
-{
-	skip 'not available: PL/Proxy', 1 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'");
-
-	new_database('proxy', q{
-		CREATE EXTENSION queen VERSION '1.2';
-		CREATE EXTENSION queen_cluster VERSION '1.2' CASCADE;
-		ALTER TABLE queen_cluster.outbox ADD payload integer;
-		ALTER EXTENSION queen UPDATE;
-		ALTER EXTENSION queen_cluster UPDATE});
-	is(sql("$with_lz4 AND attrelid = 'queen_cluster.outbox'::regclass"), $has_lz4 ? 3 : 0, "an update compresses the outbox, and skips a user's column");
-}
+new_database('chosen', "$pglz CREATE EXTENSION queen");
+is(sql("$pglz $functions $enqueue $methods"), 'none none pglz', 'an installation follows a default that was set');
 
 $node->stop;
 done_testing();

@@ -91,15 +91,5 @@ sql(q{
 fire();
 is(sql(q{SELECT message FROM queen.pop('copy')}), '[9]', 'an imported timer of a log queue fires');
 
-new_database('old', q{CREATE EXTENSION queen VERSION '1.2'});
-delay($_) foreach 1 .. 3;
-is(erase(1), '2', 'the tables of 1.2 are served');
-sql(q{ALTER TABLE queen.log_timers ADD own integer DEFAULT 1, ADD other integer DEFAULT 2; ALTER EXTENSION queen UPDATE});
-delay(4);
-sql(q{UPDATE queen.log_timers SET message_text = message, message = NULL WHERE message -> 'n' <> '4'});
-is(erase(2), '2', 'text is found behind the columns of a user');
-fire();
-is(take_all(), join("\n", as_jsonb(3), as_jsonb(4)), 'and delivered from there');
-
 $node->stop;
 done_testing();

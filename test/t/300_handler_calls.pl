@@ -93,7 +93,7 @@ declare('cancel', function => 'act(jsonb[])', queue => '"max_delivery_attempts":
 at_gate();
 handler_is('cancel', q{state = 'running' AND cardinality(pids) = 1});
 sql("SELECT queen.cancel_job('cancel', '$id')");
-is(await_effects('cancel', 1) . sql(q{SELECT count(*) FROM queen.list_dead('cancel')}), '20', 'cancel_job ends a call, at no cost to the rest of its batch');
+is(await_effects('cancel', 1) . sql(q{SELECT count(*) FROM queen.search_dead('cancel')}), '20', 'cancel_job ends a call, at no cost to the rest of its batch');
 
 declare('deaf', function => 'stubborn(jsonb)');
 $id = send_to('deaf', 5);

@@ -1,6 +1,5 @@
 # Handlers' processes: on demand, in turns, and through deaths, restarts and a promotion.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

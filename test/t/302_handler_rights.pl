@@ -25,8 +25,8 @@ sub outcome
 	my ($role, $fields) = @_;
 	my $tenant = "SET queen.tenant = '$tenants{$role}';";
 
-	sql(qq{$tenant TRUNCATE effects; SELECT queen.purge_dead('jobs'); SELECT queen.enqueue('jobs', \$m\${$fields}\$m\$)});
-	return wait_until(sub { sql("$tenant SELECT coalesce(seen, 'done') FROM effects UNION ALL SELECT error FROM queen.list_dead('jobs')") }, 'an outcome');
+	sql(qq{$tenant TRUNCATE effects; SELECT queen.delete_dead('jobs', before => 'infinity'); SELECT queen.enqueue('jobs', \$m\${$fields}\$m\$)});
+	return wait_until(sub { sql("$tenant SELECT coalesce(seen, 'done') FROM effects UNION ALL SELECT error FROM queen.search_dead('jobs')") }, 'an outcome');
 }
 
 is(outcome($_, q{"see": "(session_user, current_user, current_setting('queen.tenant'))"}), "($_,$_,$tenants{$_})", "$_: a handler has its role and tenant") foreach sort keys %tenants;

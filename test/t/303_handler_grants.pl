@@ -33,7 +33,7 @@ sql_as('ann', q{SELECT queen.declare_handler('a', 'act(jsonb)')});
 send_to('a', 1);
 is(await_effects('a', 1), '1', 'a consumer with the right has handlers');
 is(join('|', map { sql_as($_, $seen) } qw(ann app watcher)), 'a|a b c|a b c foreign', 'it sees its own, an admin those of its tenant, and pg_monitor all');
-like(error_as('ann', "SELECT queen.$_"), qr/42501/, "it may not call $_") foreach "drop_handler('b')", "declare_handler('b', 'act(jsonb)')", 'stat_queues()', "grant_handlers('bob')";
+like(error_as('ann', "SELECT queen.$_"), qr/42501/, "it may not call $_") foreach "drop_handler('b')", "declare_handler('b', 'act(jsonb)')", 'stat_group_states()', "grant_handlers('bob')";
 sql('REVOKE EXECUTE ON FUNCTION queen.declare_handler FROM ann');
 is(sql_as('ann', $seen) . sql(q{SELECT array_agg(right_of) FROM queen.list_grants() WHERE role = 'ann'}), 'a{consumer,run_handlers}', 'a part of the right shows no more, and is listed');
 
@@ -51,8 +51,8 @@ sql('SELECT queen.update_grants()');
 is(sql_as('bob', sprintf $rights, "'a'") . sql_as('bob', sprintf $rights, "'b'"), 'drop_handler stat_handlers', 'an admin lacks the right');
 is(sql_as('bob', q{SELECT queen.drop_handler('a')}), 't', 'but drops the handlers of its queues');
 like(error_as('bob', q{SELECT queen.drop_handler('b')}), qr/42501/, 'and no others');
-like(($node->psql('postgres', "\\set VERBOSITY sqlstate\nSELECT queen.$_"))[2], qr/22023/, "$_ is refused")
-  foreach q{grant_handlers('ann', '{"queue": "a"}')}, q{change_rights('ann', 'handlers', true, 'a')};
+like(($node->psql('postgres', "\\set VERBOSITY sqlstate\nSELECT $_"))[2], qr/22023/, "$_ is refused")
+  foreach q{queen.grant_handlers('ann', '{"queue": "a"}')}, q{queen_internal.change_rights('ann', 'handlers', true, 'a')};
 
 # Each history must end with the same grants and privileges as the plain grants after it.
 foreach (

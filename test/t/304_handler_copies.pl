@@ -54,12 +54,8 @@ send_to($_, 1, 2) foreach qw(jobs log);
 $node->command_ok([ 'pg_dump', @server, '-Fc', '-f', $dump, 'postgres' ], 'a dump with handlers whose messages wait');
 
 sql('CREATE DATABASE witness');
-in_copy('witness', q{CREATE EXTENSION queen VERSION '1.2'});
+in_copy('witness', 'CREATE EXTENSION queen');
 serve('witness');
-come($node, 'witness', 'tables without handlers');
-is(in_copy('witness', q{SELECT FROM queen.enqueue('w', '1'); SELECT queen.drop_queue('w'), count(*) FROM queen.list_problems() WHERE code ~ 'handler'}),
-	't|0', 'the library serves them');
-in_copy('witness', 'ALTER EXTENSION queen UPDATE');
 let_a_handler_run();
 
 foreach my $jobs (1, 3)
@@ -101,7 +97,7 @@ in_copy('lacking', sql(q{SELECT pg_get_functiondef('act(jsonb)'::regprocedure)})
 becomes('lacking', $effects, $all, 'they run once these exist');
 
 sql("SELECT queen.import_queue('$_ imported', string_agg(line, E'\\n')) FROM queen.export_queue('$_') line") foreach qw(jobs log);
-is(sql(q{SELECT count(*), count(handler) FROM queen.list_queues() LEFT JOIN queen.pg_stat_queen_handlers USING (queue) WHERE queue ~ 'imported'}),
+is(sql(q{SELECT count(*), count(handler) FROM queen.describe_queues() LEFT JOIN queen.pg_stat_queen_handlers USING (queue) WHERE queue ~ 'imported'}),
 	'2|0', 'an export carries no handler');
 check_log($node);
 

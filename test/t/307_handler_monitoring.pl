@@ -63,7 +63,7 @@ await_effects($_, 1) foreach qw(jobs log);
 
 sql_as('app', q{CREATE TABLE taken (n int PRIMARY KEY); INSERT INTO taken VALUES (1), (2)});
 send_to('jobs', map { (qq{$_, "do": "INSERT INTO taken VALUES ($_)"}, qq{$_, "do": "SELECT 'x$_'::int"}, qq{$_, "do": "DO 'BEGIN RAISE ''no order $_''; END'"}) } 1, 2);
-await(q{count(*) = 6 FROM queen.list_dead('jobs')});
+await(q{count(*) = 6 FROM queen.search_dead('jobs')});
 is( sql(q{SELECT cause FROM queen.list_dead_causes('jobs') ORDER BY 1}),
 	qq{duplicate key value violates unique constraint "taken_pkey"\ninvalid input syntax for type integer: "?"\nno order ?},
 	'errors are grouped by their message, whatever their values and context');
@@ -74,7 +74,7 @@ await('count(*) = 0 FROM queen.pg_stat_queen_consumers');
 send_to('jobs', 2);
 like(why('jobs'), qr/^handlers_off\|/, 'a job says that handlers are off');
 
-my $scrape = q{SET lock_timeout = '1 min'; SELECT count(*) FROM queen.stat_handlers('{"skip_locked": true}')};
+my $scrape = q{SET lock_timeout = '1 min'; SELECT count(*) FROM queen_internal.stat_handlers('{"skip_locked": true}')};
 my $locker = background($node);
 
 is(sql($scrape), 3, 'a scrape has all handlers');

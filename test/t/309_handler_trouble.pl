@@ -1,6 +1,5 @@
 # Handlers beside migrations, a missing standby, and cancels that a function hides or imitates.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -21,7 +20,7 @@ sub states { return sql("SELECT state FROM queen.list_jobs('$_[0]')"); }
 sub errors
 {
 	await("count(*) = 0 FROM queen.list_jobs('$_[0]') WHERE state <> 'dead'");
-	return sql("SELECT error FROM queen.list_dead('$_[0]')");
+	return sql("SELECT error FROM queen.search_dead('$_[0]')");
 }
 
 my $book = q{CREATE OR REPLACE FUNCTION book() RETURNS void LANGUAGE plpgsql AS 'BEGIN INSERT INTO ledger (%s) VALUES (1); END'};

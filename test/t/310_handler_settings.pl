@@ -1,6 +1,5 @@
 # Handlers under a role's time limits, in a database that is dropped, and on servers that have no process for them.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

@@ -1,6 +1,5 @@
 # A handler's short calls, each of which takes the next job in its own transaction.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -27,7 +26,7 @@ sub effects_after
 {
 	my ($queue, $count) = @_;
 
-	await("(SELECT count(*) FROM effects WHERE queue = '$queue') + count(*) >= $count FROM queen.list_dead('$queue')");
+	await("(SELECT count(*) FROM effects WHERE queue = '$queue') + count(*) >= $count FROM queen.search_dead('$queue')");
 	return effects($queue);
 }
 

@@ -38,7 +38,7 @@ sub flows_go_on
 	is($server->safe_psql($database, q{CALL queen.maintain(); SELECT state('half'), state('held'), state('asked')}),
 		'waiting|waiting|waiting', "$where: the others still wait");
 	is($server->safe_psql($database, q{
-		SELECT signal('asked'), queen.redrive('held1');
+		SELECT signal('asked'), queen.retry_dead('held1', before => 'infinity');
 		CALL finish('half2'); CALL take('asked'); CALL take('early'); CALL take('held1');
 		SELECT await('asked'), await('early'), await('held1'), queen.complete(id('held1'), receipt('held1'), '3')}),
 		"signalled|1\nsignalled 1|signalled 2|saved 7|t", "$where: steps and signals are kept");
@@ -79,23 +79,11 @@ foreach my $option ('-j1', '-j3', '--single-transaction')
 	$node->safe_psql('postgres', 'DROP DATABASE restored');
 }
 
-my %changes = (
-	updated => '',
-	widened => join('', map { "ALTER TABLE queen.$_ ADD gone integer, ADD note text; ALTER TABLE queen.$_ DROP gone;" } qw(messages dead_letters)));
-
-foreach my $database (sort keys %changes)
-{
-	$node->safe_psql('postgres', "CREATE DATABASE $database");
-	is($node->safe_psql($database, "CREATE EXTENSION queen VERSION '1.2'; $changes{$database}" . q{
-		SELECT FROM queen.enqueue('old', '1');
-		SELECT message_id, receipt FROM queen.dequeue('old', visibility => '1 h') \gset
-		ALTER EXTENSION queen UPDATE;
-		SELECT outcome FROM queen.await_step(:'message_id', :'receipt', 'approval');
-		SELECT queen.signal_job('old', :'message_id', 'approval');
-		SELECT attempt FROM queen.dequeue('old')}), "waiting\nsignalled\n1", "$database: a job that ran during the update can wait");
-	begin_flows($database);
-	flows_go_on($node, $database, $database);
-}
+$node->safe_psql('postgres', 'CREATE DATABASE widened');
+$node->safe_psql('widened', 'CREATE EXTENSION queen;'
+		. join('', map { "ALTER TABLE queen.$_ ADD gone integer, ADD note text; ALTER TABLE queen.$_ DROP gone;" } qw(messages dead_letters)));
+begin_flows('widened');
+flows_go_on($node, 'widened', "with users' columns");
 check_log($_) foreach $node, $standby;
 
 done_testing();

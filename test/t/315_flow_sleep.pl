@@ -1,6 +1,5 @@
 # Waiting jobs let their database sleep, and whatever ends a wait wakes it.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

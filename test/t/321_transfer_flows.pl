@@ -28,8 +28,9 @@ sql(q{
 		FROM (SELECT l ->> 'type', count(*) FROM unnest(lines) l GROUP BY 1) c (t, n) WHERE t NOT IN ('queue', 'end')$$;
 
 	SELECT queen.enqueue_batch('q', '["approval", "sleep"]');
-	SELECT queen.save_step(id, receipt, 'paid', '1'), queen.await_step(id, receipt, 'ok') FROM take('q');
-	SELECT queen.await_step(id, receipt, 'nap', '1 day', '{"sleep": true}') FROM take('q');
+	-- an import would wake them for a replay if any step could
+	SELECT queen.save_step(id, receipt, 'paid', '1'), queen.await_step(id, receipt, 'ok', options => '{"wake_on": "step"}') FROM take('q');
+	SELECT queen.await_step(id, receipt, 'nap', '1 day', '{"sleep": true, "wake_on": "step"}') FROM take('q');
 	SELECT queen.signal_job('q', queen.enqueue('q', '"timer"', delay => '1 day'), 'early', '2');
 	SELECT queen.enqueue_flow('[{"queue": "q", "name": "a", "message": "a"}, {"queue": "q", "name": "b", "message": "b"},
 		{"queue": "other", "name": "x", "message": "x"}, {"queue": "q", "name": "c", "needs": ["a", "b", "x"], "message": "c"},

@@ -1,4 +1,4 @@
-# The option "defaults" of queen.declare_handler.
+# The retries that a handler gives its queue or group.
 # tier: more
 use strict;
 use warnings;
@@ -22,34 +22,28 @@ sub send_failing
 		. "SELECT queen.retry(message_id, receipt, '0') FROM queen.dequeue('$_[0]', 2, '1 h');" x 4);
 }
 
-my $safer = '{"defaults": "1.4"}';
-
-send_failing($_) foreach qw(plain safer);
+send_failing('jobs');
 sql('CREATE ROLE modest LOGIN; SELECT queen.grant_handlers(r), queen.grant_consumer(r) FROM text($$modest$$) r');
-sql_as('modest', declaration('plain', '{}') . ';' . declaration('safer', $safer));
-await(q{count(*) = 2 FROM queen.list_jobs('plain', 'dead')});
-await(q{count(*) = 2 FROM queen.list_jobs('safer', 'retrying') WHERE attempts >= 5});
-is(attempts("'safer'"), '25|library', 'with the defaults of 1.4, jobs outlive their fifth attempt');
-$node->wait_for_log(qr/queue "plain" has used up the default retries.*\n.*"defaults": "1.4"/);
-unlike(slurp_file($node->logfile), qr/queue "safer" has used up/, 'only a handler without them gets the warning');
+sql_as('modest', declaration('jobs', '{}'));
+await(q{count(*) = 2 FROM queen.list_jobs('jobs', 'retrying') WHERE attempts >= 5});
+is(attempts("'jobs'"), '25|library', 'jobs outlive their fifth attempt');
+sql(q{SELECT queen.configure('jobs', '{"max_delivery_attempts": 3}')});
+is(attempts("'jobs'"), '3|admin', "an admin's option prevails");
 
-is(sql_as('modest', join(';', (declaration('plain', $safer)) x 2)), "t\nf", 'adding them to a handler is a change, once');
-sql(q{SELECT queen.configure('plain', '{"max_delivery_attempts": 3}')});
-is(attempts("'plain'"), '3|admin', "an admin's option prevails");
-
-sql_as('modest', declaration('log', $safer) . q{; SELECT queen.subscribe('log', 'other')});
+sql(q{SELECT queen.subscribe('log', 'other')});
+sql_as('modest', declaration('log', '{}'));
 is(attempts("'log', 'g'") . ' ' . attempts("'log', 'other'"), '"unlimited"|library 5|server', "in a log, the handler's group waits at a failure, and no other");
-sql_as('modest', declaration('log', '{"defaults": "1.4", "retries": "standard"}'));
-is(attempts("'log', 'g'"), '1000|library', 'unless it chooses the standard retries');
+is(sql_as('modest', join(';', (declaration('log', '{"retries": "standard"}')) x 2)), "t\nf", 'other retries are a change, once');
+is(attempts("'log', 'g'"), '1000|library', 'and then the group gives up');
 like(error_as('app', declaration('own', '{"retries": "unlimited"}')), qr/22023: unlimited retries are only for a log/, 'jobs cannot wait for good');
 
-sql_as('app', declaration('own', $_)) foreach '{"defaults": "1.4", "retries": "queue"}', '{"defaults": "1.3"}';
-is(attempts("'own'"), '5|server', 'a given option prevails, and the defaults of 1.3 change nothing');
-sql_as('app', declaration('new', '{"retries": "standard"}'));
-is(attempts("'new'"), '25|library', 'the option works alone, and on a new queue');
+sql_as('modest', declaration('later', '{}'));
+send_to('later', 1);
+await_effects('later', 1);
+is(attempts("'later'"), '25|library', 'a queue that is created after its handler gets them too');
 
-like(error_as('app', declaration('own', '{"defaults": "1.5"}')), qr/22023: invalid value for option "defaults": "1.5"/, 'an unknown version is refused');
-like(error_as('modest', declaration('missing', $safer)), qr/42704: queue "missing" does not exist/, 'so are retries that could not be stored');
+is(sql_as('modest', declaration('jobs', '{"defaults": "1.4"}')), 'f', 'the option "defaults" changes nothing');
+like(error_as('app', declaration('own', '{"defaults": "1.3"}')), qr/22023: invalid value for option "defaults": "1.3"/, 'and has no other value');
 
 check_log($node);
 done_testing();

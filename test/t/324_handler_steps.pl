@@ -12,7 +12,6 @@ use Queen;
 use Test::More;
 
 my $node = with_clock(sub { handlers_node('handler_steps') });
-my $safer = '"defaults": "1.4"';
 
 sql_as('app', q{
 	CREATE SEQUENCE calls;
@@ -24,10 +23,10 @@ sql_as('app', q{
 # Declares a handler with this body, and gives it a job.
 sub run
 {
-	my ($queue, $options, $body) = @_;
+	my ($queue, $body) = @_;
 
 	sql_as('app', "ALTER SEQUENCE calls RESTART; CREATE FUNCTION $queue(job queen.delivery) RETURNS void LANGUAGE plpgsql AS \$\$ BEGIN $body END \$\$");
-	declare($queue, function => "$queue(queen.delivery)", handler => $options);
+	declare($queue, function => "$queue(queen.delivery)");
 	sql("SELECT queen.enqueue('$queue', '1', dedup_key => 'k')");
 }
 
@@ -39,22 +38,14 @@ sub finished { await("count(*) = 0 FROM queen.list_jobs('$_[0]')"); return effec
 
 my $runs_on = q{PERFORM waits(job, 'trial'); CALL note(job, 'billed');};
 
-run('refused', $safer, $runs_on);
+run('refused', $runs_on);
 like(dead('refused'), qr/^\|1\|the handler of queue "refused" has modified data after its job began to wait for "trial".*HINT: RETURN/s,
 	'a write after a wait is a dead letter at the first attempt');
 is(effects('refused'), '', 'and is rolled back');
-run('pushed', $safer, q{PERFORM waits(job, 'trial'); PERFORM queen.push('bills', '1');});
+run('pushed', q{PERFORM waits(job, 'trial'); PERFORM queen.push('bills', '1');});
 like(dead('pushed'), qr/has modified data after/, 'so is a push, which writes only at the commit');
 
-foreach my $case ([ warned => '' ], [ allowed => qq{$safer, "write_after_wait": "allow"} ])
-{
-	run(@$case, $runs_on);
-	signal($case->[0], 'trial');
-	is(finished($case->[0]), 'billed billed', "with $case->[0] writes, the function goes on");
-}
-is(join(' ', slurp_file($node->logfile) =~ /WARNING:  the handler of queue "(\w+)" has modified data after/g), 'warned', 'which is logged unless it was chosen');
-
-run('guarded', $safer, q{
+run('guarded', q{
 	IF step(job, 'charge') THEN CALL note(job, 'charged'); END IF;
 	BEGIN PERFORM waits(job, 'undone'); RAISE 'no'; EXCEPTION WHEN raise_exception THEN END;
 	IF step(job, 'thank') THEN CALL note(job, 'thanked'); END IF;
@@ -80,22 +71,17 @@ my $saga = q{
 		%s
 	END;};
 
-run('saga', $safer, sprintf($saga, ''));
+run('saga', sprintf($saga, ''));
 signal('saga', 'calm');
 is(finished('saga'), 'refunded out of stock', 'a caught failure is the same after a wait');
 
-run('unsaved', '', sprintf($saga, ''));
-signal('unsaved', 'calm');
-is(finished('unsaved'), 'refunded reserved shipped', 'without the defaults of 1.4, its step runs again');
-like(slurp_file($node->logfile), qr/caught an error of step "reserve".*\n.*"defaults": "1.4"/, 'with a warning');
-
-run('escaped', $safer, sprintf($saga, 'RAISE;'));
+run('escaped', sprintf($saga, 'RAISE;'));
 signal('escaped', 'calm');
 like(dead('escaped'), qr/^\|1\|out of stock\nSQLSTATE: ST001\nDETAIL: blue\nHINT: .*"reserve".*forget_failure/, 'a saved failure that escapes is a dead letter at once');
 is(sql(q{SELECT queen.forget_failure('escaped', message_id, 'reserve') FROM queen.list_jobs('escaped', 'dead'); SELECT queen.retry_dead('escaped', before => 'infinity')}), "1\n1", 'it can be forgotten');
 is(finished('escaped'), 'refunded reserved shipped', 'and then its step runs again');
 
-run('persistent', $safer, q{
+run('persistent', q{
 	FOR round IN 1 .. 3 LOOP
 		FOR try IN 1 .. 2 LOOP
 			BEGIN
@@ -109,7 +95,7 @@ run('persistent', $safer, q{
 signal('persistent', "pause$_") foreach 1, 2;
 is(finished('persistent'), '3.1', 'a step that is tried in a loop fails as often in each replay');
 
-run('priced', $safer, q{
+run('priced', q{
 	BEGIN
 		IF (queen.await_step(job.message_id, job.receipt, 'ship', options => '{"wait": false}')).outcome = 'absent' THEN
 			PERFORM queen.save_step(job.message_id, job.receipt, 'ship', to_jsonb(1 / (nextval('calls') - 1)));
@@ -124,29 +110,29 @@ is(finished('priced'), 'refunded 1', 'a step that is saved after its work fails 
 
 # ---- coming back, and the defaults of calls ----
 
-run('guard', '', q{
+run('guard', q{
 	IF EXISTS (SELECT FROM effects WHERE queue = job.queue) THEN RETURN; END IF;
 	CALL note(job, 'paid');
 	PERFORM waits(job, 'approval');});
 signal('guard', 'approval');
 finished('guard');
-is(join(' ', slurp_file($node->logfile) =~ /of queue "(\w+)" has completed without coming back to its wait "(\w+)"/g), 'unsaved calm escaped calm guard approval',
+is(join(' ', slurp_file($node->logfile) =~ /of queue "(\w+)" has completed without coming back to its wait "(\w+)"/g), 'escaped calm guard approval',
 	'a job that completes without its wait is reported');
 
-run('renamed', $safer, q{IF NOT waits(job, CASE nextval('calls') WHEN 1 THEN 'old' ELSE 'new' END) THEN CALL note(job, 'approved'); END IF;});
+run('renamed', q{IF NOT waits(job, CASE nextval('calls') WHEN 1 THEN 'old' ELSE 'new' END) THEN CALL note(job, 'approved'); END IF;});
 signal('renamed', 'old', 'new');
 is(finished('renamed'), 'approved', 'a signal of another name wakes the job');
 
-run('either', $safer, q{PERFORM queen.await_step(job.message_id, job.receipt, 'approve', options => '{"also": [{"step": "reject"}]}');});
+run('either', q{PERFORM queen.await_step(job.message_id, job.receipt, 'approve', options => '{"also": [{"step": "reject"}]}');});
 signal('either', 'approve', 'reject');
 like(dead('either'), qr/the wait "reject" in option "also" has already ended/, 'waiting for what has ended is an error, not an endless loop');
 
-run('chain', $safer, q{
+run('chain', q{
 	CALL note(job, nextval('calls')::text);
 	PERFORM queen.enqueue_flow('[{"queue": "links", "name": "a", "message": 1}, {"queue": "chain", "needs": ["a"], "message": 1, "dedup_key": "k"}]');});
 ok(is_waiting('chain', 'needs'), 'a job is not the duplicate of its own next flow');
 
-run('pages', $safer, q{
+run('pages', q{
 	FOR page IN 1 .. 3 LOOP
 		IF step(job, page::text) THEN
 			IF nextval('calls') % 2 = 1 THEN RAISE 'busy'; END IF;
@@ -157,7 +143,7 @@ run('pages', $safer, q{
 	END LOOP;});
 is(finished('pages'), '1 2 3', 'three steps that each fail once get by with two attempts');
 
-run('parent', $safer, q{
+run('parent', q{
 	PERFORM queen.enqueue_flow('[{"queue": "charges", "name": "a", "message": 1}, {"queue": "mails", "needs": ["a"], "message": 1, "dedup_key": "k"}]');
 	PERFORM queen.enqueue_children(job.message_id, job.receipt, 'parts', '[{"queue": "parts", "message": 1}]');
 	PERFORM waits(job, 'parts');});
@@ -168,15 +154,13 @@ sql(q{SELECT queen.retry_dead('parts', before => 'infinity'); SELECT queen.compl
 finished('parent');
 is(sql(q{SELECT count(*) FROM queen.list_jobs('charges')}), 1, 'and its duplicate flow adds nothing');
 
-like(error_as('app', q{SELECT queen.declare_handler('saga', 'saga(queen.delivery)', options => '{"write_after_wait": "no"}')}),
-	qr/22023: invalid value for option "write_after_wait": "no".*"warn", "refuse" and "allow"/s, 'a bad option is refused');
-is(sql_as('app', join(';', (q{SELECT queen.declare_handler('unsaved', 'unsaved(queen.delivery)', options => '{"save_failures": true}')}) x 2)), "t\nf",
-	'a new one is a change, once');
+like(error_as('app', q{SELECT queen.declare_handler('saga', 'saga(queen.delivery)', options => '{"write_after_wait": "allow"}')}),
+	qr/22023: .*"write_after_wait"/, 'no option turns that off');
 
 # ---- a lease that ends during the call ----
 
 close_gate();
-run('outlasting', $safer, q{
+run('outlasting', q{
 	PERFORM pg_advisory_xact_lock_shared(1);
 	IF nextval('calls') = 1 THEN PERFORM queen.postpone(job.message_id, job.receipt, '0'); RETURN; END IF;
 	PERFORM pg_advisory_xact_lock_shared(2);

@@ -14,7 +14,7 @@ my $node = with_clock(sub { handlers_node('unlimited', settings => clock_setting
 
 sub create { sql(qq{SELECT queen.create_queue('$_[0]', options => '{"max_deliveries": "unlimited"${\($_[1] // '')}}'); SELECT queen.push_batch('$_[0]', '[1, 2]')}); }
 sub pop_as { return "SELECT $_[1] FROM queen.pop('$_[0]', '${\($_[2] // 'default')}');"; }
-sub dead_count { return sql("SELECT count(*) FROM queen.list_dead('$_[0]')"); }
+sub dead_count { return sql("SELECT count(*) FROM queen.search_dead('$_[0]')"); }
 sub blocked { return sql("SELECT $_[1] FROM queen.list_blocked('$_[0]')"); }
 sub option { return sql("SELECT value, source FROM queen.list_options($_[0]) WHERE name ^@ 'max_deliver'"); }
 sub declaration { return qq{SELECT queen.worker_declare(NULL, '{"sources": [$_[0]], "defaults": "unlimited"}')}; }
@@ -65,7 +65,7 @@ sql(q{CREATE ROLE modest LOGIN; SELECT queen.grant_consumer('modest'); SELECT qu
 	SELECT queen.push('shared', '1')});
 sql_as('modest', declaration('{"queue": "shared", "group": "patient"}, {"queue": "jobs"}'));
 sql(join('', map { pop_as('shared', 'queen.nack(lease)', $_) x 7 } 'patient', 'hasty'));
-is(sql(q{SELECT consumer_group FROM queen.list_dead('shared')}), 'hasty', 'a consumer can choose it for its own group');
+is(sql(q{SELECT consumer_group FROM queen.search_dead('shared')}), 'hasty', 'a consumer can choose it for its own group');
 is(option("'jobs'"), '25|library', 'a work queue gets the standard retries');
 sql(q{SELECT queen.worker_declare(NULL, '{"defaults": "standard",
 	"sources": [{"queue": "shared", "group": "own", "defaults": "unlimited"}, {"queue": "shared", "group": "next"}]}')});

@@ -74,7 +74,7 @@ is(drain('twice'), '2 100', 'the first copy stands in for an original that prece
 sql(q{SELECT queen.subscribe('all', 'h'); SELECT send('all', '{1, 100, 2}')});
 drain('all', failing => 100);
 drain('all', group => 'h');
-sql(q{BEGIN; SELECT send('all', '{3}'); SELECT queen.redrive('all'); SELECT send('all', '{4}'); COMMIT});
+sql(q{BEGIN; SELECT send('all', '{3}'); SELECT queen.retry_dead('all', before => 'infinity', to_group_only => false); SELECT send('all', '{4}'); COMMIT});
 is(drain('all', group => 'h'), '3 100 4', 'a copy for all groups reaches those that had the original');
 is(batches('all', 'new'), '1 100 2 3 4', 'a new group passes it over, in the middle of a segment');
 seek_to('all', 0);
@@ -170,18 +170,6 @@ copy('twice', 'existing', ', append => true');
 is(drain('existing'), '7 8 1 100 2', 'an import into an existing partition has each event once');
 
 is(sql('SELECT count(*) FROM queen.verify()'), '0', 'verify finds nothing');
-
-# ---- what version 1.3 has stored ----
-
-sql('CREATE DATABASE old');
-$node->safe_psql('old', q{CREATE EXTENSION queen VERSION '1.3'});
-use_database($node, 'old');
-sales('a');
-retry('a');
-is(drain('a', failing => 100), '100', 'the tables of 1.3 are served');
-sql('ALTER EXTENSION queen UPDATE');
-seek_to('a', 0);
-is(drain('a') . '|' . letters('a'), '1 100 2|', 'after the update, a replay leaves out their copies and ends their dead letters');
 
 check_log($node);
 done_testing();

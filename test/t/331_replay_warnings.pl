@@ -38,7 +38,7 @@ drain('last', failing => '100, 200');
 is(warnings_of(q{SELECT queen.retry_dead('last', before => 'infinity', max_rows => 1)}) . retry('last'), '', 'the newest events are retried in silence');
 sql(q{SELECT send('waiting', '{100, 2}')});
 drain('waiting', failing => 100, most => 1);
-like(warnings_of(q{SELECT queen.redrive('waiting')}), qr/after newer ones/, 'redrive warns, also of an event that the group will get first');
+like(warnings_of(q{SELECT queen.retry_dead('waiting', before => 'infinity')}), qr/after newer ones/, 'a retry warns, also of an event that the group will get first');
 sales('replayed');
 sql(q{SELECT queen.seek('replayed', 'g', 0)});
 is(retry('replayed'), '', 'a retry that a replay makes needless does not');

@@ -9,12 +9,11 @@ use Queen;
 use Replays;
 use Test::More;
 
-my $node = new_node('sight', no_extension => 1);
+my $node = new_node('sight');
 my @roles = qw(of_all of_queue of_group also_reader producer);
-my @functions = qw(list_groups list_blocked list_dead search_dead);
-my $consumers = q{SELECT * FROM queen.list_grants() WHERE role <> 'producer'};
+my @functions = qw(list_groups list_blocked search_dead);
 
-$node->safe_psql('postgres', join('', map { "CREATE ROLE $_;" } @roles, 'tenant') . 'CREATE DATABASE fresh; CREATE DATABASE updated');
+$node->safe_psql('postgres', join('', map { "CREATE ROLE $_;" } @roles, 'tenant'));
 
 # The groups that each function shows the role, if all agree.
 sub seen
@@ -25,55 +24,48 @@ sub seen
 	return join(' or ', sort keys %answers);
 }
 
-for my $database (qw(fresh updated))
+use_database($node, 'postgres');
+sql(q{
+	CREATE FUNCTION groups_in(function text, queue text) RETURNS text LANGUAGE plpgsql AS $$
+	DECLARE
+		groups text;
+	BEGIN
+		EXECUTE format('SELECT string_agg(consumer_group, '''' ORDER BY consumer_group) FROM queen.%I($1)', function) INTO groups USING queue;
+		RETURN groups;
+	EXCEPTION WHEN insufficient_privilege THEN
+		RETURN 'denied';
+	END $$;
+	SELECT queen.grant_consumer('of_all'), queen.grant_consumer('of_queue', 'a'), queen.grant_consumer('of_group', 'a', 'g'),
+		queen.grant_consumer('also_reader', 'a', 'g'), queen.grant_reader('also_reader', 'b'), queen.grant_producer('producer');
+	SELECT send(queue, '{100, 2}') FROM unnest('{a, b}'::text[]) queue});
+for my $queue (qw(a b))
 {
-	$node->safe_psql($database, 'CREATE EXTENSION queen' . ($database eq 'updated' ? q{ VERSION '1.3'} : ''));
-	use_database($node, $database);
-	sql(q{
-		CREATE FUNCTION groups_in(function text, queue text) RETURNS text LANGUAGE plpgsql AS $$
-		DECLARE
-			groups text;
-		BEGIN
-			EXECUTE format('SELECT string_agg(consumer_group, '''' ORDER BY consumer_group) FROM queen.%I($1)', function) INTO groups USING queue;
-			RETURN groups;
-		EXCEPTION WHEN insufficient_privilege THEN
-			RETURN 'denied';
-		END $$;
-		SELECT queen.grant_consumer('of_all'), queen.grant_consumer('of_queue', 'a'), queen.grant_consumer('of_group', 'a', 'g'),
-			queen.grant_consumer('also_reader', 'a', 'g'), queen.grant_reader('also_reader', 'b'), queen.grant_producer('producer');
-		SELECT send(queue, '{100, 2}') FROM unnest('{a, b}'::text[]) queue});
-	for my $queue (qw(a b))
+	for my $group (qw(h g))
 	{
-		for my $group (qw(h g))
-		{
-			drain($queue, group => $group, failing => 100, most => 1);
-			sql("SELECT queen.nack(lease, delay => '1 h', error => 'stuck') FROM queen.pop('$queue', '$group')");
-		}
+		drain($queue, group => $group, failing => 100, most => 1);
+		sql("SELECT queen.nack(lease, delay => '1 h', error => 'stuck') FROM queen.pop('$queue', '$group')");
 	}
-	my $grants = sql($consumers);
-	sql('ALTER EXTENSION queen UPDATE');
-
-	is(sql($consumers), $grants, 'the update changes no grant') if $database eq 'updated';
-	is(join(', ', map { seen($_, 'a') . ' ' . seen($_, 'b') } @roles), 'gh gh, gh denied, g denied, g gh, denied denied', "$database: each role sees its groups");
-	is(sql(q{SELECT has_function_privilege('also_reader', 'queen.load_steps'::regproc, 'EXECUTE')}), 't', "$database: a consumer that is a reader has the new functions");
-	is(sql(q{SET ROLE of_group; SELECT cause, count FROM queen.list_dead_causes('a')}), 'bug of g|1', "$database: causes count only those");
-	is(sql(q{SET ROLE of_group; SELECT consumer_group FROM queen.list_blocked('a', 1) UNION ALL SELECT consumer_group FROM queen.list_dead('a', max_rows => 1)}),
-		"g\ng", "$database: so does a limit");
-	like(warnings_of("SET ROLE of_group; SELECT queen.search_dead('a', consumer_group => '$_')"), qr/permission denied for consumer group "$_"/,
-		"$database: group $_ is refused") for 'h', 'unknown';
-	like(warnings_of("SET ROLE of_all; SELECT queen.$_('a', consumer_group => 'g')"), qr/permission denied for function/, "$database: $_ stays an admin's")
-	  for qw(retry_dead delete_dead);
-	is(sql(q{SET ROLE of_group; SELECT queen.has_right('list_blocked', 'a'), queen.has_right('list_blocked', 'b'), queen.has_right('consumer', 'a'), queen.has_right('reader', 'a')}),
-		't|f|t|f', "$database: has_right agrees");
-
-	sql(q{SELECT queen.revoke_reader('also_reader', 'b'), queen.grant_reader('of_all')});
-	is(seen('also_reader', 'a') . ' ' . seen('also_reader', 'b'), 'g denied', "$database: a consumer keeps its sight when it is no reader any more");
-	is(sql(q{SELECT has_function_privilege('of_all', 'queen.stat_queues()', 'EXECUTE')}), 't', "$database: and gets the statistics when it becomes one");
-	sql(q{SELECT queen.revoke_consumer('of_all'), queen.revoke_consumer('of_group', 'a', 'g')});
-	is(seen('of_all', 'a') . ' ' . seen('of_group', 'a'), 'gh denied', "$database: a reader keeps it when it is no consumer");
-	sql(q{SELECT queen.revoke_reader('of_all')});
-	is(sql(q{SELECT count(*) FROM pg_proc, aclexplode(proacl) a WHERE a.grantee IN ('of_all'::regrole, 'of_group'::regrole)}), '0', "$database: nothing is left of both");
 }
+
+is(join(', ', map { seen($_, 'a') . ' ' . seen($_, 'b') } @roles), 'gh gh, gh denied, g denied, g gh, denied denied', 'each role sees its groups');
+is(sql(q{SELECT has_function_privilege('also_reader', 'queen.load_steps'::regproc, 'EXECUTE')}), 't', "a consumer that is a reader has a consumer's functions");
+is(sql(q{SET ROLE of_group; SELECT cause, count FROM queen.list_dead_causes('a')}), 'bug of g|1', 'causes count only those');
+is(sql(q{SET ROLE of_group; SELECT consumer_group FROM queen.list_blocked('a', 1) UNION ALL SELECT consumer_group FROM queen.search_dead('a', max_rows => 1)}),
+	"g\ng", 'so does a limit');
+like(warnings_of("SET ROLE of_group; SELECT queen.search_dead('a', consumer_group => '$_')"), qr/permission denied for consumer group "$_"/,
+	"group $_ is refused") for 'h', 'unknown';
+like(warnings_of("SET ROLE of_all; SELECT queen.$_('a', consumer_group => 'g')"), qr/permission denied for function/, "$_ stays an admin's")
+  for qw(retry_dead delete_dead);
+is(sql(q{SET ROLE of_group; SELECT queen.has_right('list_blocked', 'a'), queen.has_right('list_blocked', 'b'), queen.has_right('consumer', 'a'), queen.has_right('reader', 'a')}),
+	't|f|t|f', 'has_right agrees');
+
+sql(q{SELECT queen.revoke_reader('also_reader', 'b'), queen.grant_reader('of_all')});
+is(seen('also_reader', 'a') . ' ' . seen('also_reader', 'b'), 'g denied', 'a consumer keeps its sight when it is no reader any more');
+is(sql(q{SELECT has_function_privilege('of_all', 'queen_internal.stat_queue_states()', 'EXECUTE')}), 't', 'and gets the statistics when it becomes one');
+sql(q{SELECT queen.revoke_consumer('of_all'), queen.revoke_consumer('of_group', 'a', 'g')});
+is(seen('of_all', 'a') . ' ' . seen('of_group', 'a'), 'gh denied', 'a reader keeps it when it is no consumer');
+sql(q{SELECT queen.revoke_reader('of_all')});
+is(sql(q{SELECT count(*) FROM pg_proc, aclexplode(proacl) a WHERE a.grantee IN ('of_all'::regrole, 'of_group'::regrole)}), '0', 'nothing is left of both');
 
 sql(q{SELECT queen.grant_consumer('tenant', consumer_group => 'g')});
 is(sql(q{SET queen.tenant = '00000000-0000-0000-0000-000000000007'; SELECT queen.subscribe('a', 'g') IS NULL; SET ROLE tenant;

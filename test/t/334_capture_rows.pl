@@ -23,7 +23,7 @@ sub captured
 # ---- statements ----
 
 is(captured('t', 'id int PRIMARY KEY, v text'), 't', 'a new capture is a change');
-is(sql(q{SELECT options ->> 'max_deliveries' FROM queen.list_queues()}), 'unlimited', 'its queue never buries an event');
+is(sql(q{SELECT options ->> 'max_deliveries' FROM queen.describe_queues()}), 'unlimited', 'its queue never buries an event');
 sql(q{INSERT INTO t VALUES (1, 'a'); UPDATE t SET v = 'b'; DELETE FROM t});
 is( events('t', $content),
 	'{"op": "c", "after": {"v": "a", "id": 1}, "before": null} {"op": "u", "after": {"v": "b", "id": 1}, "before": {"id": 1}} '

@@ -32,7 +32,7 @@ is(sql(q{SELECT DISTINCT headers ->> 'queen_producer', headers ? 'traceparent' F
 sql(as('tenant', q{CREATE TABLE theirs (id int PRIMARY KEY); GRANT ALL ON theirs TO PUBLIC; SELECT queen.declare_capture('theirs', 't', '{"partitions": 1}')}));
 sql(as('writer', 'INSERT INTO theirs VALUES (5)'));
 is(events('t') . sql(qq{SET queen.tenant = '$one'; SELECT message #>> '{after, id}' FROM queen.peek('t', '0')}), 5, "events go to the declaration's tenant");
-is(sql(qq{SET queen.tenant = '$two'; SELECT count(*) FROM queen.list_queues()}), 0, "and never to the writer's");
+is(sql(qq{SET queen.tenant = '$two'; SELECT count(*) FROM queen.describe_queues()}), 0, "and never to the writer's");
 is(join('/', map { sql(as($_, 'SELECT source FROM queen.list_captures()')) } qw(app tenant other)), 't/theirs/', 'a role lists the captures into its own queues');
 
 sql(as('other', q{CREATE TYPE mood AS ENUM ('glad'); CREATE FUNCTION tell(mood) RETURNS json RETURN to_json(current_user::text);
@@ -78,7 +78,7 @@ is(events('t'), '', 'none of these has sent an event');
 
 like(error_of(q{SELECT queen.drop_queue('t')}), qr/WARNING: .*table "t" is still captured/, 'dropping the queue warns');
 sql(as('writer', 'SET queen.auto_create = off; INSERT INTO t VALUES (3)'));
-is(events('t') . sql(q{SELECT options ->> 'max_deliveries' FROM queen.list_queues() WHERE queue = 't'}), 'c:3unlimited', 'a write creates a dropped queue again');
+is(events('t') . sql(q{SELECT options ->> 'max_deliveries' FROM queen.describe_queues() WHERE queue = 't'}), 'c:3unlimited', 'a write creates a dropped queue again');
 
 my $writer = background($node);
 $writer->query_safe('SET ROLE writer; INSERT INTO t VALUES (4)');

@@ -1,4 +1,4 @@
-# Captures in dumps, subscriptions and prepared transactions, and after an update of the extension.
+# Captures in dumps, subscriptions and prepared transactions.
 # tier: more
 use strict;
 use warnings;
@@ -60,16 +60,6 @@ sql(q{COMMIT PREPARED 'a'; ROLLBACK PREPARED 'b'});
 is(wait_until(sub { events('t') }, 'the events'), 'c:1 c:3', 'its events follow its second phase');
 sql(q{SELECT queen.drop_queue('t'); BEGIN; INSERT INTO t VALUES (4); PREPARE TRANSACTION 'a'; COMMIT PREPARED 'a'});
 is(wait_until(sub { events('t') }, 'the event'), 'c:4', 'it creates a missing queue and partition');
-
-# ---- an update ----
-
-sql('CREATE DATABASE updated');
-is( $node->safe_psql('updated', qq{
-		CREATE EXTENSION queen VERSION '1.3'; SELECT FROM queen.grant_producer('app', 't'); GRANT CREATE ON SCHEMA public TO app;
-		CREATE TABLE t (id int PRIMARY KEY, v int); ALTER TABLE t DROP v, OWNER TO app;
-		ALTER EXTENSION queen UPDATE;
-		SET ROLE app; SELECT FROM queen.declare_capture('t', 't'); INSERT INTO t VALUES (1); CALL queen.backfill('t', 't'); RESET ROLE; $sent}) =~ s/^\n+//r,
-	2, 'a producer of version 1.3 may capture after the update');
 
 check_log($node);
 done_testing();

@@ -1,6 +1,5 @@
 # The handlers of a role and tenant share processes, and long calls leave one for short ones.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 

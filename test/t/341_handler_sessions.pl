@@ -1,6 +1,5 @@
 # What works in a new session works in a handler: after a migration, within a minute, and before a message is buried.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -86,16 +85,16 @@ foreach my $queue (qw(dynamic log_dynamic))
 {
 	declare($queue, function => 'dynamic(jsonb)');
 	send_to($queue, map { sprintf '%d, "type": "%s"', $_, $_ % 2 ? 'int' : 'bigint' } 1 .. 6);
-	await("count(*) + (SELECT count(*) FROM queen.list_dead('$queue')) = 6 FROM effects WHERE queue = '$queue'");
+	await("count(*) + (SELECT count(*) FROM queen.search_dead('$queue')) = 6 FROM effects WHERE queue = '$queue'");
 	is(join(' ', sort split ' ', effects($queue)), '1 2 3 4 5 6', "$queue: what an earlier call has left in the session buries nothing");
 }
 
 sql('CREATE SEQUENCE calls; GRANT ALL ON calls TO app');
 declare('doomed', queue => $once);
 send_to('doomed', map { $_ % 2 ? $_ : qq{$_, "see": "nextval('calls')", "do": "SELECT 1 / 0"} } 1 .. 100);
-await(q{count(*) = 50 FROM queen.list_dead('doomed')});
+await(q{count(*) = 50 FROM queen.search_dead('doomed')});
 cmp_ok(sql('SELECT last_value FROM calls'), '<=', 55, 'an error that a new session has had too is believed');
-is(sql(q{SELECT max(attempts) FROM queen.list_dead('doomed')}), 1, 'and the further call has used no attempt');
+is(sql(q{SELECT max(attempts) FROM queen.search_dead('doomed')}), 1, 'and the further call has used no attempt');
 
 # Each message that is read comes after one whose setting stays behind, as an empty string.
 foreach my $case ([ last => $once ], [ first => '"retry_delay": 3600' ])

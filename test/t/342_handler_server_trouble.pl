@@ -1,6 +1,5 @@
 # Trouble of the server holds a handler, uses no attempt, and shows as a problem.
 # tier: more
-# servers: all
 use strict;
 use warnings;
 
@@ -23,7 +22,7 @@ sub held
 {
 	my ($queue) = @_;
 
-	return wait_until(sub { sql(problem($queue)) || sql("SELECT 'dead: ' || min(error) FROM queen.list_dead('$queue')") }, 'a problem');
+	return wait_until(sub { sql(problem($queue)) || sql("SELECT 'dead: ' || min(error) FROM queen.search_dead('$queue')") }, 'a problem');
 }
 
 sql(q{CREATE TABLE trouble (code text); GRANT ALL ON trouble TO app;
@@ -81,7 +80,7 @@ foreach my $queue (qw(memory log_memory))
 		$queue =~ /^log/ ? ('push', $queue, ', n::text') : ('enqueue', $queue, ''));
 	like(held($queue), qr/trouble 53200/, "$queue: so does a lack of memory");
 	is(join(' ', sort split ' ', await_effects($queue, 3)), '1 3 4', "$queue: the message that may cause it lets the others pass");
-	wait_until(sub { send_to($queue, 5); sql("SELECT count(*) FROM queen.list_dead('$queue')") }, 'a dead letter');
+	wait_until(sub { send_to($queue, 5); sql("SELECT count(*) FROM queen.search_dead('$queue')") }, 'a dead letter');
 	like(dead($queue), qr/^2\|1\|trouble 53200/, "$queue: if only it keeps failing, that is its own fault");
 }
 

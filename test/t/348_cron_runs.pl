@@ -76,7 +76,12 @@ next_run();
 sql(q{SELECT queen.enqueue('jobs', '"child"', headers => headers), queen.fail(message_id, receipt, 'no') FROM queen.dequeue('jobs')});
 end_job('jobs', 'complete(message_id, receipt)');
 is(problems('jobs'), 'warning cron_run_failed rule', 'a child that has the headers of a run is not that run');
-sql(q{SELECT queen.redrive('jobs', dead_ids => ARRAY[dead_id]) FROM queen.list_dead('jobs') JOIN queen.list_cron_runs('jobs', 'rule', 1) USING (message_id)});
+# version 1.4 could send a dead job again under a new id
+sql(q{SELECT queen.enqueue('jobs', '"copy"');
+	WITH letter AS (DELETE FROM queen.dead_letters WHERE message_id = (SELECT message_id FROM queen.list_cron_runs('jobs', 'rule', 1)) RETURNING *)
+	UPDATE queen.messages m SET headers = l.headers || jsonb_build_object('queen_redriven',
+		jsonb_build_object('message_id', l.message_id, 'first_message_id', l.message_id, 'new_message_id', m.message_id))
+	FROM letter l WHERE m.message = '"copy"'});
 end_job('jobs', 'complete(message_id, receipt)');
 is(problems('jobs'), '', 'but its copy with a new id is');
 next_run();

@@ -1,5 +1,6 @@
 # A week of ordinary life raises no alarm: deployments, scaling to zero, retries, a long nightly job, and jobs that wait.
 # tier: long
+# suite: tap_release
 use strict;
 use warnings;
 

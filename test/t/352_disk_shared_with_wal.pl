@@ -46,7 +46,7 @@ sub fill
 sub work
 {
 	my $error = error_of(q{DO $$ BEGIN LOOP
-		PERFORM queen.acknowledge(message_id, receipt) FROM queen.dequeue('jobs', 100); EXIT WHEN NOT FOUND; COMMIT; END LOOP; END $$});
+		PERFORM queen.complete(message_id, receipt) FROM queen.dequeue('jobs', 100); EXIT WHEN NOT FOUND; COMMIT; END LOOP; END $$});
 
 	BAIL_OUT("the server has stopped: $error") if $error ne '' && $error !~ /ERROR: +53100/;
 	return $error;

@@ -75,7 +75,7 @@ foreach my $relation (qw(log_timers dead_letters messages log_segments log_curso
 		soon(q{count(*) = 1 FROM queen.list_jobs('late', 'ready')}, '... as do timers');
 		soon(q{sum(ready) = 1 FROM queen.pg_stat_queen_queues WHERE queue = 'late'}, '... and statistics') if $relation ne 'log_cursors';
 		sql(q{SELECT queen.enqueue('mail', '1'); SELECT queen.fail(message_id, receipt) FROM queen.dequeue('mail')});
-		soon(q{count(*) = 0 FROM queen.list_dead('mail')}, '... and the expiry of dead letters');
+		soon(q{count(*) = 0 FROM queen.search_dead('mail')}, '... and the expiry of dead letters');
 		sql(q{SELECT queen.enqueue('done', '1'); SELECT queen.complete(message_id, receipt) FROM queen.dequeue('done')});
 		soon(q{count(*) = 0 FROM queen.list_jobs('done', 'completed')}, '... and of finished jobs');
 	}

@@ -177,7 +177,7 @@ is(report($lost{broken}, 'fail'), 'dead', 'a handler whose commit has failed can
 is(report($lost{postponed}, 'postpone', delay => 3600) . ' ' . next_delivery($lost{postponed}), 'done none', 'or postpone its job');
 is(report($lost{single}, 'complete'), 'dead QN001', 'a job with a single attempt does not start again');
 is(report($lost{once}, 'complete', once => JSON::PP::true), 'dead QN001', 'nor does one that must start only once');
-like(sql(q{SELECT it::text FROM queen.list_dead('lost_single') it}), qr/a commit of its handler was lost/, 'its dead letter says why');
+like(sql(q{SELECT it::text FROM queen.search_dead('lost_single') it}), qr/a commit of its handler was lost/, 'its dead letter says why');
 
 like(($node->psql('postgres', "SELECT queen.ack(${\checked($lost{log_ack})}, 1)"))[2], qr/lease \S+ is lost/, 'no ack follows one that was lost');
 is(report($lost{log_ack}, 'retry', offset => 1), 'lost QN001', 'the error that follows passes over no message');
@@ -203,16 +203,6 @@ foreach my $crash (1, 2)
 	$job->{committed} = account($job, completed => JSON::PP::true);
 	is(report($job, 'complete') . ' ' . next_delivery($job), 'lost QN001 1', "a completion that crash $crash has undone is repeated");
 }
-
-# ---- an extension of 1.3 ----
-
-sql('CREATE DATABASE old');
-$node->safe_psql('old', q{CREATE EXTENSION queen VERSION '1.3'; SELECT queen.enqueue('q', '1') FROM generate_series(1, 2)});
-my $take = "SELECT queen.worker_take('$worker', '{q}') -> 'deliveries' -> 0 ->> 'server_run' IS NOT NULL";
-is($node->safe_psql('old', $take), 'f', 'an extension that cannot check gives workers no server_run');
-$node->safe_psql('old', 'ALTER EXTENSION queen UPDATE');
-is($node->safe_psql('old', $take), 't', 'until it is updated');
-is($node->safe_psql('old', q{SELECT has_function_privilege('handler', 'queen.check_lease'::regproc, 'EXECUTE')}), 't', 'which needs no new grant');
 
 is(sql('SELECT count(*) FROM queen.verify()'), 0, 'the tables agree');
 $node->stop;

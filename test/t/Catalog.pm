@@ -8,7 +8,7 @@ use warnings;
 use Exporter 'import';
 use Test::More;
 
-our @EXPORT = qw(catalog_of catalog_query compare_catalogs interface_of);
+our @EXPORT = qw(catalog_of catalog_query compare_catalogs);
 
 # An acl as its entries, sorted; none is what the default says.
 sub acl
@@ -38,7 +38,7 @@ my $schema_remarks = remarks('pg_namespace', 'n.oid');
 # Not the stamp that minor releases of 15 to 17 leave among a column's options.
 my $attribute_options = "(SELECT array_agg(o ORDER BY o) FROM unnest(attoptions) o WHERE o NOT LIKE 'pg_attver=%')";
 
-my %schemas = (queen => '{queen, queen_roles}', queen_cluster => '{queen_cluster, queen_proxy, queen_node}');
+my %schemas = (queen => '{queen, queen_internal, queen_roles}', queen_cluster => '{queen_cluster, queen_proxy, queen_node}');
 
 # One column, sorted. The search path is empty, so that every name is said with its schema.
 my $query = qq{
@@ -107,29 +107,6 @@ sub catalog_of
 {
 	my ($node, $database, $extension) = @_;
 	return $node->safe_psql($database, 'BEGIN; ' . catalog_query($extension) . ' COMMIT;');
-}
-
-# What callers rely on: each function, argument, result column, and column of a view or type, with its position. A later
-# version may only add lines. With by_name, functions are named without their argument types, and so may gain arguments.
-sub interface_of
-{
-	my ($node, $database, $extension, %options) = @_;
-	my $name = $options{by_name} ? 'p.proname::text' : 'p.oid::regprocedure::text';
-
-	return $node->safe_psql($database, qq{
-		SET search_path = '';
-		WITH routine AS (SELECT $name AS name, p.* FROM pg_proc p WHERE pronamespace::regnamespace::text = ANY ('$schemas{$extension}')),
-		parameter AS (
-			SELECT r.name, a.*, pg_get_function_arg_default(r.oid, a.n::int) AS fallback, coalesce(a.mode, 'i') IN ('o', 't') AS is_result
-			FROM routine r, unnest(coalesce(proallargtypes, proargtypes::oid[]), proargmodes, proargnames) WITH ORDINALITY a (type, mode, label, n))
-		SELECT format('function: %s kind %s returns %s set %s', name, prokind, prorettype::regtype, proretset) FROM routine
-		UNION ALL
-		SELECT format('%s: %s %s %s %s mode %s default %s', CASE WHEN is_result THEN 'result' ELSE 'argument' END, name,
-			row_number() OVER (PARTITION BY name, is_result ORDER BY n), label, type::regtype, coalesce(mode, 'i'), fallback) FROM parameter
-		UNION ALL
-		SELECT format('column: %s %s %s %s', c.oid::regclass, attnum, attname, format_type(atttypid, atttypmod))
-		FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
-		WHERE relnamespace::regnamespace::text = ANY ('$schemas{$extension}') AND relkind IN ('v', 'c') AND attnum > 0});
 }
 
 # What only one of two has, a line each: "- " of the first, "+ " of the second.

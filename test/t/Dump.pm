@@ -73,7 +73,7 @@ sub fill_queues
 	$sql->(q{BEGIN; SELECT queen.push('all', '3', 'holes'); PREPARE TRANSACTION 'later'; SELECT queen.push('all', '4', 'holes')});
 
 	# a timer and a rule that are due long after the test
-	$sql->(q{SELECT queen.schedule('later', 'k', '"timer"', deliver_at => '2200-01-01', headers => '{"h": 1}'); SELECT queen.schedule_cron('later', 'k', '0 0 29 2 *', '"rule"', 'Europe/Berlin', 'once')});
+	$sql->(q{SELECT queen.schedule('later', 'k', '"timer"', deliver_at => '2200-01-01', headers => '{"h": 1}'); SELECT queen.declare_cron('later', 'k', '0 0 29 2 *', '"rule"', 'Europe/Berlin', 'once')});
 
 	# groups and what they have taken
 	$sql->(q{SELECT queen.push_batch('groups', '[0, 1, 2, 3, 4]'); SELECT queen.subscribe('groups', g, s) FROM (VALUES ('early', 'earliest'),
@@ -95,7 +95,7 @@ sub fill_queues
 		SELECT queen.enqueue_batch('work', '["held", "over", "rejected", "dead"]', 'high'); CREATE TABLE deliveries AS SELECT * FROM queen.dequeue('work', 4, '6 h');
 		SELECT queen.change_visibility(message_id, receipt, '0') FROM deliveries WHERE message IN ('"over"', '"dead"');
 		UPDATE deliveries d SET receipt = n.receipt FROM queen.dequeue('work', 1, '1 h') n WHERE n.message_id = d.message_id;
-		SELECT queen.reject(message_id, receipt, 'é') FROM deliveries WHERE message IN ('"rejected"', '"over"');
+		SELECT queen.retry(message_id, receipt, error => 'é') FROM deliveries WHERE message IN ('"rejected"', '"over"');
 		SELECT queen.enqueue('work', '"low"', 'low', headers => '{"é": 1}'), queen.enqueue('work', '"first"'), queen.enqueue('work', '"second"');
 		SELECT queen.enqueue('work', '"later"', 'low', '3 h', deliver_at => '2200-01-01')});
 	$sql->(q{SELECT queen.declare_handler('handled', 'jsonb_typeof(jsonb)')});
@@ -103,7 +103,7 @@ sub fill_queues
 		SELECT queen.enqueue_flow('[{"queue": "flow", "name": "é", "message": 1}, {"queue": "flow", "needs": ["é"], "message": 2}]')});
 	$sql->(q{SELECT queen.write_results('[{"queue": "results", "id": "é", "state": "completed", "value": {"é": "\u0000"}},
 		{"queue": "results", "id": "g", "send": {"message": {}}}, {"queue": "results", "id": "g", "member": "é", "state": "failed"}]')});
-	$sql->(q{SELECT queen.schedule_cron('flow', 'é', '@daily', '1'), queen.pause_cron('flow', 'é'), queen.dismiss_problem('flow', 'cron_paused')});
+	$sql->(q{SELECT queen.declare_cron('flow', 'é', '@daily', '1'), queen.pause_cron('flow', 'é'), queen.dismiss_problem('flow', 'cron_paused')});
 	# a history, and a key that is held
 	$sql->(q{SELECT queen.create_queue('kept', 'work', '{"keep_finished": "20 days", "message_ttl": "20 days"}');
 		SELECT queen.configure_key('kept', 'é', '{"max_in_flight_per_key": 0}');
@@ -170,13 +170,13 @@ SQL
 	$seen->{contents} = qq{SELECT * FROM ($seen->{contents}) t (name) ORDER BY name COLLATE "C"};
 	$seen->{positions} = join(' UNION ALL ', map { "SELECT '$_', last_value FROM $_" } split / /, $sequences);
 	$seen->{views} = join('', map { "$_;\n" }
-		map({ ("$_ SELECT queue, kind, partitions, options, created_at FROM queen.list_queues()", "$_ SELECT * FROM queen.list_groups('all')") } $second, $first),
-		map({ "SELECT * FROM queen.list_groups('$_')" } 'groups', 'purged'), "SELECT priority, ready, in_flight, exhausted FROM queen.count_messages('work')",
+		map({ ("$_ SELECT queue, kind, options, created_at FROM queen.describe_queues()", "$_ SELECT * FROM queen.list_groups('all')") } $second, $first),
+		map({ "SELECT * FROM queen.list_groups('$_')" } 'groups', 'purged'), "SELECT p, c.* FROM unnest('{high, medium, low}'::text[]) p, queen.count_jobs('work', priority => p) c",
 		map({ "SELECT * FROM queen.lag('groups', '$_')" } 'early', 'late', 'timed', 'paused', 'leases', 'over', 'nacks'),
 		map({ "SELECT partition, msg_offset, message_id, md5(message::text), md5(payload), headers, enqueued_at FROM queen.peek($_, max_messages => 100)" }
 			"$odd, $odd", "'all', 'keys'", "'all'", "'groups'", "'aged', 'begins late'", "'purged'"),
 		q{SELECT message_id, state, message, payload, max_attempts, attempt_history, result FROM queen.list_jobs('kept')}, q{SELECT * FROM queen.list_key_limits('kept')},
-		q{SELECT * FROM queen.peek_timer('later', 'k')}, q{SELECT * FROM queen.list_crons('later')},
+		q{SELECT * FROM queen.peek_timer('later', 'k')}, q{SELECT * FROM queen.list_cron_rules('later')},
 		"SELECT tenant, queue, partition, consumer_group, msg_offset, reason, attempts, blocked_until, error FROM queen.pg_stat_queen_blocked WHERE reason = 'retry delay'");
 
 	my $snapshot = background($node);
@@ -258,7 +258,7 @@ sub check_copy
 
 	# a work queue
 	my ($id, $receipt) = split / /, $seen->{held};
-	is($there->("SELECT queen.change_visibility('$id', '$receipt', '1 h') > now() + interval '50 min', queen.acknowledge('$id', '$receipt'), queen.acknowledge('$id', '$receipt')"), 't|t|f',
+	is($there->("SELECT queen.change_visibility('$id', '$receipt', '1 h') > now() + interval '50 min', queen.complete('$id', '$receipt'), queen.complete('$id', '$receipt')"), 't|t|f',
 		"$database: a receipt is good, once");
 	$there->(q{SELECT queen.enqueue_batch('limited', '[3, 4]', key => 'b', dedup_keys => '["y", "z"]')});
 	is($there->(q{SELECT message FROM queen.dequeue('limited', 10)}), 4, "$database: rates and dedup keys of jobs still count");
@@ -267,7 +267,7 @@ sub check_copy
 		'"dead" high 2', "$database: what was over comes first, alone, for the last time");
 	is($there->(q{SELECT string_agg(format('%s %s %s', message, priority, attempt), ', ' ORDER BY ordinality) FROM queen.dequeue('work', 10) WITH ORDINALITY}),
 		'"first" medium 1, "second" medium 1, "third" medium 1, "low" low 1', "$database: then what was never delivered, in its order, and what is new behind it");
-	is($there->(q{SELECT string_agg(format('%s %s %s %s', message, priority, attempts, error), ', ') FROM queen.list_dead('work')}), '"over" high 2 é', "$database: what was given up is among the dead letters");
+	is($there->(q{SELECT string_agg(format('%s %s %s %s', message, priority, attempts, error), ', ') FROM queen.search_dead('work')}), '"over" high 2 é', "$database: what was given up is among the dead letters");
 	is($there->(q{SELECT last_error, visible_at > now() + interval '6 h' FROM queen.messages WHERE message = '"rejected"'}), 'é|t', "$database: what was rejected waits");
 	is($there->(q{SELECT priority, ttl FROM queen.log_timers WHERE message = '"later"'}), '1|10800000000', "$database: a timer knows where it goes");
 
@@ -280,14 +280,14 @@ sub check_copy
 	$there->(q{SELECT queen.push('groups', '5')});
 	is($pop->('groups', 'late') . $pop->('groups', 'timed'), '55', "$database: a new one for all");
 	is($there->(q{SELECT string_agg(msg_offset::text, ' ') FROM queen.peek('groups')}), '0 1 2 3 4 5', "$database: behind the old offsets");
-	is($there->(q{SELECT queen.redrive('groups', 'early')}) . $pop->('groups', 'early'), '15 0', "$database: a dead letter is pushed again, behind them too");
+	is($there->(q{SELECT queen.retry_dead('groups', consumer_group => 'early', to_group_only => false)}) . $pop->('groups', 'early'), '15 0', "$database: a dead letter is pushed again, behind them too");
 
 	# what is due later, as if it were by now; the pulse may be as fast
 	$there->(q{UPDATE queen.log_timers SET deliver_at = now() WHERE queue = 'later'; UPDATE queen.log_timer_rules SET next_at = now() WHERE queue = 'later'});
 	$there->('SELECT queen.fire_timers()');
-	$node->poll_query_until($database, q{SELECT queen.count_timers('later') = 0 AND last_at IS NOT NULL FROM queen.list_crons('later')}) or die 'timers do not fire';
+	$node->poll_query_until($database, q{SELECT queen.count_timers('later') = 0 AND last_at IS NOT NULL FROM queen.list_cron_rules('later')}) or die 'timers do not fire';
 	is($there->(q{SELECT string_agg(message::text, ' ' ORDER BY message::text) FROM queen.peek('later')}), '"rule" "timer"', "$database: a timer and a rule are pushed");
-	is($there->(q{SELECT next_at > now() FROM queen.list_crons('later')}), 't', "$database: and the rule goes on");
+	is($there->(q{SELECT next_at > now() FROM queen.list_cron_rules('later')}), 't', "$database: and the rule goes on");
 
 	is($there->(q{SELECT count(*) FROM queen.dequeue('kept', 10)}), '0', "$database: a held key and a postponed job still wait");
 

@@ -78,8 +78,8 @@ sub dead
 {
 	my ($queue) = @_;
 
-	await("count(*) > 0 FROM queen.list_dead('$queue')");
-	return sql("SELECT message ->> 'n', attempts, error FROM queen.list_dead('$queue')");
+	await("count(*) > 0 FROM queen.search_dead('$queue')");
+	return sql("SELECT message ->> 'n', attempts, error FROM queen.search_dead('$queue')");
 }
 
 sub handler_is { return await("bool_and($_[1]) FROM queen.pg_stat_queen_handlers WHERE queue = '$_[0]'"); }

@@ -7,7 +7,7 @@ if [ $# = 1 ]; then
 	exec perl -e 'eval { require "syscall.ph"; syscall(&SYS_prctl, 36, 1) }; exec { $ARGV[0] } @ARGV' "$0" "$1" supervise
 fi
 . "$(dirname "$0")/../env.sh"
-cd "$TOP"
+cd "$TOP" || exit
 . tools/check/suites.sh
 . tools/check/select.sh
 . tools/check/servers.sh

@@ -6,14 +6,15 @@ of_tiers() { grep -lE "^(#|//) tier: (${1// /|})\$" "${@:2}" || [ $? = 1 ]; }
 
 # Prints the files that no suite would run, which nobody would notice.
 list_stray_tests() {
-	local name tiered=(test/{specs/*.spec,t/*.pl,unit/*_test.cpp,cli/*_test.{py,js},clients/*.sh})
+	local name tiered=(test/{specs/*.spec,t/*.pl,unit/*_test.cpp,cli/*_test.{py,js}})
 	mapfile -t -O ${#tiered[@]} tiered < <(grep -l --exclude='*_test.cpp' '^// tier: ' test/unit/*.cpp)
 	grep -cE '^(#|//) tier: (quick|more|long)$' "${tiered[@]}" |
 		sed '/:1$/d; s/:[0-9]*$/: needs one comment "tier: quick", "tier: more" or "tier: long"/'
-	{ grep -sIlE '^(#|//) tier: ' test/{unit,cli,clients}/*; printf '%s\n' test/{sql,specs,t}/*; } | grep -v '[~#]$' |
+	{ grep -sIlE '^(#|//) tier: ' test/{unit,cli}/*; printf '%s\n' test/{sql,specs,t}/*; } | grep -v '[~#]$' |
 		grep -vxFf <(printf '%s\n' "${tiered[@]}" test/{sql/*.{sql,inc},t/*.pm}) | sed 's/$/: is not named like the tests beside it/'
 	of_tiers quick test/cli/*_test.js | sed 's/$/: needs a browser, so it cannot be quick/'
 	names test/cli/*_test.{py,js} | sort | uniq -d | sed 's|.*|test/cli/&.js: has the name of a Python test|'
+	for name in $(names test/clients/*.sh); do is_among "client_$name" "${all_suites[@]}" || say "test/clients/$name.sh: has no suite client_$name"; done
 	for name in $(names test/sql/*.sql); do
 		grep -qE "^test:(.*[[:space:]])?$name([[:space:]]|\$)" test/regress.schedule || say "test/sql/$name.sql: is not in test/regress.schedule"
 	done
@@ -25,7 +26,8 @@ files_of() {
 		regress*) if [ "$CHECK_TIERS" = quick ]; then grep -Lx -e '-- tier: more' test/sql/*.sql; else printf '%s\n' test/sql/*.sql; fi ;;
 		isolation) printf '%s\n' test/specs/*.spec ;;
 		isolation_hotlist) of_tiers "$CHECK_TIERS" test/specs/*.spec ;;
-		tap_more) of_tiers more test/t/*.pl | if [ -n "${TAP_ALL_SERVERS:-}" ]; then xargs grep -lx '# servers: all'; else cat; fi ;;
+		tap_long) of_tiers long test/t/*.pl | xargs grep -Lx '# suite: tap_release' ;;
+		tap_release) grep -lx '# suite: tap_release' test/t/*.pl ;;
 		tap*) of_tiers "${suite_tier[$1]}" test/t/*.pl ;;
 	esac
 }
@@ -51,9 +53,6 @@ tests_of() {
 
 is_among() { [[ " ${*:2} " == *" $1 "* ]]; }
 
-# The names that version 1.1 had for the conformance suites go on working.
-current_names() { sed -E 's/\bexamples_pooled\b/conformance_pooled/; s/\bexamples\b/conformance conformance_more/' <<<"$1"; }
-
 # has_chosen_tier SUITE: two suites have files of several tiers
 has_chosen_tier() {
 	case $1 in
@@ -66,7 +65,7 @@ has_chosen_tier() {
 
 # select_suites OPTION: sets suites, in the order of suites.sh, and CHECK_TIERS
 select_suites() {
-	local suite word wanted without stray
+	local suite word stray
 	SUITES=$(xargs <<<"${SUITES:-}") TESTS=$(xargs <<<"${TESTS:-}") WITHOUT=$(xargs <<<"${WITHOUT:-}")
 	case $1 in
 		'') CHECK_TIERS=quick ;;
@@ -79,15 +78,14 @@ select_suites() {
 	stray=$(list_stray_tests || true)
 	[ -z "$stray" ] || die "these tests would never run:"$'\n'"$stray"
 
-	wanted=$(current_names "${SUITES:-}") without=$(current_names "${WITHOUT:-}")
-	for suite in $wanted $without; do is_among "$suite" "${all_suites[@]}" || die "no such suite: $suite; tools/check.sh --list prints them"; done
+	for suite in $SUITES $WITHOUT; do is_among "$suite" "${all_suites[@]}" || die "no such suite: $suite; tools/check.sh --list prints them"; done
 	suites=()
 	for suite in "${all_suites[@]}"; do
-		if [ -n "$wanted" ]; then
-			is_among "$suite" "$wanted" || continue
+		if [ -n "$SUITES" ]; then
+			is_among "$suite" "$SUITES" || continue
 		elif [ -n "${TESTS:-}" ]; then
 			[ "$suite" = build ] || [ -n "$(tests_of "$suite")" ] || continue
-		elif ! has_chosen_tier "$suite" || is_among "$suite" "$without"; then
+		elif ! has_chosen_tier "$suite" || is_among "$suite" "$WITHOUT"; then
 			continue
 		fi
 		suites+=("$suite")

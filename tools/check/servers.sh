@@ -68,7 +68,7 @@ prepare_suite() {
 	pgxs=$(cd "$(dirname "$(pg --pgxs)")/.." && pwd)
 	[ -z "${VALGRIND:-}" ] || under_valgrind
 	mkdir "$dir"
-	give_to_server_user "$dir" "$run/$suite$(pg --sharedir)/extension" # 020_upgrade adds scripts of its own
+	give_to_server_user "$dir" "$run/$suite$(pg --sharedir)/extension" # the tests of updates add scripts
 	export RUN_PATH=$bin RUN_HOME=$run/out
 }
 
@@ -94,6 +94,8 @@ offer() { [ ! -x "build/unpacked/$2" ] || { cp "build/unpacked/$2" "$run/$suite/
 run_prove() {
 	local dumps=${QUEEN_DUMPS:-} rc=0 perl file
 	prepare_suite
+	# without git's history, the tests that need old releases are skipped
+	[ ! -e .git ] || printf 'test/t/%s.pl\n' "${tests[@]}" | xargs sed -n 's/^# releases: //p' | xargs -r tools/old_release.sh >/dev/null
 	perl=$pgxs/test/perl # a build without TAP tests has none; Debian's of another version serve as well
 	[ -d "$perl" ] || perl=$(find /usr/lib/postgresql/*/lib/pgxs/src/test/perl -maxdepth 0 | sort -V | tail -n 1)
 	export TESTDIR=$dir TESTLOGDIR=$dir/tmp_check/log TESTDATADIR=$dir/tmp_check top_builddir=$dir
@@ -108,7 +110,7 @@ run_prove() {
 		export QUEEN_DUMPS=$dir/dumps
 	fi
 	tests=("${tests[@]/#/t/}")
-	TMPDIR=$run/out as_server_user "$run/src/test" prove -j"${PROVE_JOBS:-4}" --timer -I "$perl" -I "$run/src/test/t" "${tests[@]/%/.pl}" || rc=$?
+	TMPDIR=$run/out as_server_user "$run/src/test" prove -j"${PROVE_JOBS:-$JOBS}" --timer -I "$perl" -I "$run/src/test/t" "${tests[@]/%/.pl}" || rc=$?
 	[ ! -d "$dir/dumps/$PG_MAJOR" ] || cp -R "$dir/dumps/$PG_MAJOR" "$dumps/"
 	[ "$rc" = 0 ] || for file in "$dir"/tmp_check/log/regress_log_*; do
 		if grep -qE 'not ok |# Looks like|Bail out' "$file"; then say "==== ${file##*/}" && tail -n 100 "$file"; fi

@@ -36,9 +36,15 @@ define troubles           long  lines   $libraries "the same workers, measured t
 define celery_day         long  lines   test,python "Celery without Redis: chords through crashes, its connections, and the newest Airflow"
 define upgrade_day        long  lines   $libraries "the workers of the last release, while their server is upgraded"
 define orders_pooled      long  lines   $libraries "the guide's order, through a pooler"
+define tap_release        long  prove   test       "the TAP tests that take too long for CI"
 define tap_long           long  prove   test,network "load, clusters, updates, and what else takes its time"
-define clients_more       more  lines   $libraries "the libraries for Node and Rails, Celery, Django, and the oldest and newest Python"
-define released_tests     more  lines   $libraries,promtool "the tests of the last release's libraries and program, on those of today"
+define clients_oldest     long  lines   $libraries "the libraries with the oldest versions of their languages, drivers and frameworks"
+define client_celery      more  lines   $libraries "the transport for Celery"
+define client_node        more  lines   test,npm   "the library for Node"
+define client_ruby        more  lines   test,gem   "the gem for Rails"
+define client_django      more  lines   test,python "the backend for Django's tasks"
+define client_python_more more  lines   test,python "the other tests of the library for Python, also in a cluster"
+define released_guide     long  lines   $libraries,examples "the examples of the last release's README and guide"
 define short_day          more  lines   $libraries "a short bad day"
 define orders             more  lines   $libraries "the guide's order in each language, through kills, deployments and a crash"
 define slips              more  lines   $libraries "each slip with steps, in each language"
@@ -47,7 +53,6 @@ define tap_more           more  prove   test       "standbys, dumps, and what ta
 define cli_more           more  lines   test,sanitizers,promtool "all commands of the program"
 define pages              more  lines   test,sanitizers,browser "the pages of queen ui, in Chromium"
 define conformance_more   more  lines   $libraries,examples "a fixed sample of all workers in all scenarios"
-define compatibility_all  long  lines   $libraries "compatibility_more, with all tests of the released libraries"
 define tap                quick prove   test       "crashes, the hot-list, limits, leases"
 define cli                quick lines   test       "the program queen, and acting through its pages"
 define regress_hotlist    quick regress build      "every SQL function, with queen preloaded"
@@ -55,18 +60,26 @@ define regress            more  regress build      "every SQL function, without 
 define failing_type       long  lines   $libraries,lint "a job type of each framework fails, and the overview and Prometheus say so"
 define monitoring         more  lines   test,lint  "dashboard and alerts, asked of a real Prometheus"
 define clients_package    more  lines   $libraries "the libraries' packages, installed into empty projects"
-define compatibility_more more  lines   $libraries "names and stored jobs of the released libraries, and their main tests on this server"
+define stored_jobs        more  lines   $libraries "the frameworks' jobs and the waiting flows that releases have stored"
+define client_codecs      more  lines   $libraries "each library reads what the others have encrypted"
 define docs               quick lines   docs       "the examples of the manual"
 define docs_pooled        more  lines   docs       "the examples of the manual, through a pooler"
-define clients            quick lines   docs,python "the library for Python"
+define client_python      quick lines   docs,python "the library for Python"
 define isolation_hotlist  quick regress build      "sessions that meet, in each order, with queen preloaded"
 define isolation          more  regress build      "sessions that meet, in each order, without preloading"
 define soak               long  lines   soak       "random load with crashes, checked against a model"
 define conformance        quick lines   docs       "queen work and Python's worker, killed and disconnected"
-define compatibility      quick lines   test       "commands, output, addresses and exports of the released program"
+define exports            quick lines   test       "the exports of releases"
 
-# These only repeat other suites in another setting, so CI leaves them to "make check-release".
-repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day troubles celery_day mixed_hour upgrade_day orders_pooled compatibility_all"
+# The suites that CI leaves to the parts of "make check-release" with these names.
+declare -A release_suites=(
+	[sanitizers]="clang asan tsan pages"
+	[repeats]="regress isolation tap_more tap_release site docs_pooled released_guide clients_oldest clients_package"
+	[conformance]="conformance_all conformance_pooled"
+	[faults]="short_day bad_day upgrade_day troubles celery_day"
+	[orders]="orders orders_pooled failover failing_type"
+	[mixed_hour]=mixed_hour
+)
 
 has_servers() { [ "${suite_servers[$1]}" = yes ]; }
 list_suites() { for suite in "${all_suites[@]}"; do printf '%-20s %-6s %s\n' "$suite" "${suite_tier[$suite]}" "${suite_about[$suite]}"; done; }
@@ -101,6 +114,7 @@ suite_isolation_hotlist() { run_pg_regress isolation/pg_isolation_regress hotlis
 suite_tap() { run_prove; }
 suite_tap_more() { run_prove; }
 suite_tap_long() { run_prove; }
+suite_tap_release() { run_prove; }
 
 # shellcheck disable=SC2046 # a list
 cli() { test/cli/run.sh $(names "$@" | sed 's/_test$//'); }
@@ -136,23 +150,25 @@ suite_failover() { tools/with_server.sh test/failover/run.py && tools/with_serve
 suite_orders() { tools/with_server.sh test/orders/run.py; }
 suite_orders_pooled() { tools/with_server.sh test/orders/run.py --pooled; }
 
-suite_compatibility() { served test/compatibility/run.sh program; }
-suite_compatibility_more() { served test/compatibility/run.sh libraries; }
-suite_released_tests() { tools/with_program.sh test/compatibility/old_tests.sh; }
-suite_compatibility_all() { served test/compatibility/run.sh libraries-all; }
+suite_exports() { served test/compatibility/run.sh exports; }
+suite_stored_jobs() { served test/compatibility/run.sh jobs; }
+suite_released_guide() { served test/compatibility/guide.sh; }
 
-# clients ACTION "TIER…": each library with a server of its own; one that fails does not keep the others from running
+# clients ACTION NAME…: each library with a server of its own; one that fails does not keep the others from running
 clients() {
-	local script
-	for script in $(of_tiers "$2" test/clients/*.sh); do served "$script" "$1" || failed=1; done
+	local name
+	for name in "${@:2}"; do served "test/clients/$name.sh" "$1" || failed=1; done
 	return "$failed"
 }
-suite_clients() { clients test quick; }
-suite_clients_more() {
-	for action in test-current test-oldest cluster; do served test/clients/python.sh "$action" || failed=1; done
-	clients test "more long"
-}
-suite_clients_package() { clients package "quick more long"; }
+suite_client_python() { clients test python; }
+suite_client_python_more() { clients test-current python || true; clients cluster python; }
+suite_client_celery() { clients test celery; }
+suite_client_django() { clients test django; }
+suite_client_node() { clients test node; }
+suite_client_ruby() { clients test ruby; }
+suite_client_codecs() { clients test codecs; }
+suite_clients_oldest() { clients test-newest python || true; clients test-oldest python celery django node ruby; }
+suite_clients_package() { clients package python celery django node ruby; }
 suite_clients_lint() {
 	for library in python node ruby; do "test/clients/$library.sh" lint || failed=1; done
 	test/conformance/lint.sh || failed=1

@@ -34,7 +34,7 @@ def handle(items: list[Any]) -> None:
     else:
         # The division rolls the batch back if a job is no longer this worker's.
         cursor.execute(f"WITH i AS ({INSERT}) SELECT 1 / bool_and(done)::int"
-                       " FROM queen.acknowledge_batch(%b, %b::text[]::uuid[]) done",
+                       " FROM queen.complete_batch(%b, %b::text[]::uuid[]) done",
                        [text, [job.id for job in items], [job.receipt for job in items]])
 
 

@@ -4,7 +4,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { Pool } = require('pg');
 
 const FILL_BATCH = 500;
-const { concurrency = 10, prefetch, batchSize, ownPool, defaults, milliseconds } = JSON.parse(process.argv[3]);
+const { concurrency = 10, prefetch, batchSize, ownPool, milliseconds } = JSON.parse(process.argv[3]);
 const payload = (order) => ({ order, state: 'paid', note: 'as an application would enqueue it, with all that belongs to it' });
 
 function die(error) {
@@ -23,13 +23,12 @@ const handleAll = (jobs, handle) => (milliseconds ? Promise.all(jobs.map(handle)
 const libraries = {
   async queen() {
     const { Queen, Worker } = require(process.env.QUEEN_PACKAGE);
-    const chosen = defaults && { defaults }; // older releases lack the option
-    const queen = new Queen(ownPool ? makePool(1) : { ...keepOpen, ...chosen });
+    const queen = new Queen(ownPool ? makePool(1) : keepOpen);
     return {
       add: (data) => queen.enqueue('q', data),
       addMany: (many) => queen.enqueueMany('q', many),
       async work(handle) {
-        const worker = new Worker({ concurrency, ...chosen, ...(prefetch && { prefetch }), logger: { info() {}, warn: console.error } });
+        const worker = new Worker({ concurrency, ...(prefetch && { prefetch }), logger: { info() {}, warn: console.error } });
         if (batchSize) worker.workBatch('q', async (jobs) => handleAll(jobs, (job) => handle(job.message)), { batchSize });
         else worker.work('q', async (job) => handle(job.message));
         await worker.start();

@@ -170,15 +170,7 @@ minding_nodes(const Connection &connection, Outcome outcome)
 const char *
 function_for_action(const std::string &name, bool by_id)
 {
-	if (by_id && name.ends_with("-dead"))
-		return name == "retry-dead" ? "run_job" : "purge_dead";
-	return definition_for(name, {}).function;
-}
-
-const char *
-right_for_action(const std::string &name)
-{
-	return definition_for(name, {}).right;
+	return by_id && name == "retry-dead" ? "run_job" : definition_for(name, {}).function;
 }
 
 Preview

@@ -86,9 +86,6 @@ Preview preview_action(Connection &connection, const std::string &name, const Ac
 
 Outcome run_action(Connection &connection, const std::string &name, const ActionParameters &parameters);
 
-/* "producer" or "admin" */
-const char *right_for_action(const std::string &name);
-
 /* For queen.has_right, since a role may have only a part of a right. */
 const char *function_for_action(const std::string &name, bool by_id);
 

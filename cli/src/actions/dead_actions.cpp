@@ -23,6 +23,7 @@ using namespace queries;
 
 constexpr const char *letter = "dead letter";
 constexpr const char *no_match = "No dead letter matches.";
+constexpr std::int64_t max_ids = 100000;
 constexpr std::int64_t quickly_counted = 50000;
 constexpr size_t longest_editable = 256 * 1024;
 
@@ -55,7 +56,7 @@ find_letters(Plan &plan)
 
 	if (!DeadSelection(plan.queue, plan.parameters).filters.empty() || plan.flag("all") || plan.optional("max_rows"))
 		throw UsageError("dead letters are selected either by their ids or by filters");
-	if (std::ssize(ids) > most_listed_dead)
+	if (std::ssize(ids) > max_ids)
 		throw UsageError("too many ids: " + std::to_string(ids.size()), "Select more than 100,000 by a filter.");
 
 	const Result rows = plan.connection.run(
@@ -126,7 +127,7 @@ count_and_bound(Plan &plan)
 		plan.parameters["max_rows"] = std::to_string(*plan.count);
 }
 
-/* The arguments of queen.retry_dead or queen.delete_dead; in version 1.1, of queen.redrive or queen.purge_dead. */
+/* The arguments of queen.retry_dead or queen.delete_dead. */
 Statement
 select_letters(Plan &plan)
 {
@@ -146,21 +147,10 @@ select_letters(Plan &plan)
 	plan.take_sample([&](std::int64_t max_rows) {
 		return Statement("SELECT *, 'dead' AS state ").append(selection.page(plan.connection, {}, max_rows));
 	});
-	if (plan.connection.is_before_1_2())
-	{
-		plan.effect += " Version 1.1 of the extension looks only at the oldest 100,000.";
-		return Statement()
-			.value(plan.queue)
-			.sql(", dead_ids => ARRAY(SELECT dead_id ")
-			.append(selection.listed(plan.connection))
-			.sql(" LIMIT ")
-			.value(most.value_or(most_listed_dead))
-			.sql(")");
-	}
 	return most ? selection.arguments(plan.connection).named("max_rows", *most) : selection.arguments(plan.connection);
 }
 
-/* Unlike queen.redrive, this keeps their ids. A job that somebody has retried meanwhile is left alone. */
+/* A job that somebody has retried meanwhile is left alone. */
 Statement
 run_dead_jobs(const Plan &plan, const std::vector<std::string> &ids, const OptionalText &delay)
 {
@@ -211,7 +201,6 @@ forget_first(Plan &plan, Sql conjunction, const Statement &jobs)
 {
 	const std::string step = plan.required("forget");
 
-	plan.connection.require_1_4("forgetting a failure");
 	plan.effect += fmt::format(" Step {} runs again, since its saved failures are deleted. The other steps stay done, "
 							   "even those that made up for its failure.",
 							   in_quotes(step));
@@ -368,10 +357,8 @@ shown_arguments(Connection &db, const std::string &message)
 void
 correct_job(Plan &plan, std::string id)
 {
-	plan.connection.require_1_2("correcting a job");
 	plan.title = "Correct and retry a job of queue " + in_quotes(plan.queue);
-	plan.effect =
-		"The job keeps its id and its idempotency key, and a dead one gets fresh attempts. Its old message is not kept.";
+	plan.effect = "The job keeps its id, and a dead one gets fresh attempts. Its old message is not kept.";
 	if (is_dead_id(id))
 	{
 		const Result found =
@@ -421,7 +408,7 @@ correct_job(Plan &plan, std::string id)
 
 		if (outcome.succeeded)
 			outcome.sentence +=
-				" It has the corrected message. Its idempotency key is the same, so a service that has seen it may refuse or ignore the correction.";
+				" It has the corrected message. Unless queen work runs it, its idempotency key is the same, so a service that has seen it may refuse or ignore the correction.";
 		return outcome;
 	};
 	if (plan.parameters.contains("forget"))
@@ -437,10 +424,10 @@ refuse_for_log(const Plan &plan, const char *parameter)
 
 /* Through a proxy the two commit separately, and a push that fails must not cost the dead letter. */
 void
-push_then_purge(Plan &plan, const Statement &push, const Statement &purge)
+push_then_delete(Plan &plan, const Statement &push, const Statement &deletion)
 {
 	plan.connection.require_all_nodes("correcting a message of a log");
-	plan.statement = Statement("SELECT id, ").append(purge).sql(" FROM ").append(push).sql(" id");
+	plan.statement = Statement("SELECT id, ").append(deletion).sql(" FROM ").append(push).sql(" id");
 	plan.judge = [](const Result &result) {
 		const std::string sent = "The corrected message was sent with the id " + result.value().text() + ".";
 
@@ -485,12 +472,12 @@ correct_log_message(Plan &plan, const std::string &id)
 							   .named("partition", found[0]["partition"].optional())
 							   .named("headers", found[0]["headers"].optional())
 							   .sql(")");
-	const Statement purge =
-		Statement("queen.purge_dead(").value(plan.queue).sql(", dead_ids => ").array(dead_ids).sql(")");
+	const Statement deletion =
+		Statement("queen.delete_dead(").value(plan.queue).sql(", dead_ids => ").array(dead_ids).sql(")");
 
 	if (plan.connection.spans_cluster())
-		return push_then_purge(plan, push, purge);
-	plan.statement = Statement("SELECT ").append(push).sql(" WHERE ").append(purge).sql(" > 0");
+		return push_then_delete(plan, push, deletion);
+	plan.statement = Statement("SELECT ").append(push).sql(" WHERE ").append(deletion).sql(" > 0");
 	plan.judge = [gone = no_such_letter(plan, id)](const Result &pushed) {
 		return pushed.empty() ? unchanged(gone)
 							  : changed(1, "The corrected message was sent with the id " + pushed.value().text() + ".");
@@ -503,21 +490,16 @@ void
 plan_retry_dead(Plan &plan)
 {
 	const bool is_work = plan.kind() == "work";
-	const bool keeps_ids = is_work && !plan.connection.is_before_1_2();
 	const bool by_id = plan.parameters.contains("id");
-	const OptionalText delay = keeps_ids ? plan.ask_delay() : std::nullopt;
-	const Sql redrive_end =
-		is_work ? Sql(", max_rows => 100000)") : Sql(", max_rows => 100000, to_group_only => true)");
+	const OptionalText delay = is_work ? plan.ask_delay() : std::nullopt;
 
 	if (!is_work)
 		for (const char *parameter : {"delay", "forget"})
 			refuse_for_log(plan, parameter);
-	else if (plan.parameters.contains("delay"))
-		plan.connection.require_1_2("a delay");
 	plan.title = "Retry dead letters of queue " + in_quotes(plan.queue);
 	plan.verb = "Retry";
 	if (is_work)
-		plan.effect = keeps_ids ? "The jobs keep their ids and get fresh attempts." : "The jobs get new ids.";
+		plan.effect = "The jobs keep their ids and get fresh attempts.";
 	else
 		plan.effect =
 			"The messages are added at the end of their partitions with new ids, only for the groups in which "
@@ -526,12 +508,10 @@ plan_retry_dead(Plan &plan)
 
 	const Letters letters = by_id ? find_letters(plan) : Letters();
 
-	if (by_id && keeps_ids)
+	if (by_id && is_work)
 		plan.statement = run_dead_jobs(plan, letters.message_ids, delay);
 	else if (by_id)
-		plan.statement = plan.call("redrive").sql(", dead_ids => ").array(letters.dead_ids).sql(redrive_end);
-	else if (plan.connection.is_before_1_2())
-		plan.statement = Statement("SELECT queen.redrive(").append(select_letters(plan)).sql(redrive_end);
+		plan.statement = plan.call("retry_dead").sql(", dead_ids => ").array(letters.dead_ids).sql(")");
 	else
 		plan.statement =
 			Statement("SELECT queen.retry_dead(").append(select_letters(plan)).named("delay", delay).sql(")");
@@ -561,12 +541,9 @@ plan_discard_dead(Plan &plan)
 	const Letters letters = by_id ? find_letters(plan) : Letters();
 
 	if (by_id)
-		plan.statement = plan.call("purge_dead").sql(", dead_ids => ").array(letters.dead_ids).sql(")");
+		plan.statement = plan.call("delete_dead").sql(", dead_ids => ").array(letters.dead_ids).sql(")");
 	else
-		plan.statement = Statement(plan.connection.is_before_1_2() ? Sql("SELECT queen.purge_dead(")
-																   : Sql("SELECT queen.delete_dead("))
-							 .append(select_letters(plan))
-							 .sql(")");
+		plan.statement = Statement("SELECT queen.delete_dead(").append(select_letters(plan)).sql(")");
 	judge_by_count(plan, "Discarded", "", letters);
 }
 

@@ -75,7 +75,7 @@ look_at_job(Plan &plan, const std::string &id)
 		Statement(
 			"SELECT state, message, payload, last_error, wait_detail, finished_at IS NOT NULL AND state <> 'dead' "
 			"AS has_ended, ")
-			.append(queries::type_of(plan.connection))
+			.sql(queries::job_type)
 			.sql(" AS type FROM queen.get_job(")
 			.value(plan.queue)
 			.sql(", ")
@@ -160,7 +160,7 @@ criteria_of(Plan &plan)
 	content.cause = plan.optional("cause");
 	return Statement()
 		.named("key", plan.optional("key"))
-		.append(content.content_arguments(plan.connection))
+		.append(content.content_arguments())
 		.named("error", plan.optional("error"))
 		.named("priority", plan.optional("priority"));
 }
@@ -227,7 +227,6 @@ plan_cancel_job(Plan &plan)
 	const std::vector<std::string> ids = plan.ids();
 	bool may_be_running = true;
 
-	plan.connection.require_1_2("cancelling a job");
 	plan.title = fmt::format("Cancel {} of queue {}", ids.size() == 1 ? "a job" : "jobs", in_quotes(plan.queue));
 	plan.effect =
 		"A cancelled job is not delivered again, and a dead one loses its dead letter. This cannot be undone.";
@@ -260,14 +259,12 @@ plan_cancel_job(Plan &plan)
 void
 plan_cancel_jobs(Plan &plan)
 {
-	const std::string unfinished =
-		queries::with_waiting(plan.connection, plan.queue, "scheduled, ready, running, retrying, dead");
+	const std::string unfinished = "scheduled, ready, running, retrying, dead, waiting";
 	const Statement criteria =
 		Statement().named("state", plan.optional("state").value_or(unfinished)).append(criteria_of(plan));
 
 	if (!plan.flag("all") && plan.facts.empty())
 		throw UsageError("no jobs are selected", "Give their ids or a filter, or select all of them explicitly.");
-	plan.connection.require_1_2("cancelling jobs");
 	plan.title =
 		fmt::format("Cancel {} jobs of queue {}", plan.facts.empty() ? "all" : "the matching", in_quotes(plan.queue));
 	plan.effect =
@@ -293,7 +290,6 @@ plan_run_job(Plan &plan)
 	const std::vector<std::string> ids = plan.ids();
 	const OptionalText delay = plan.ask_delay();
 
-	plan.connection.require_1_2("running a job");
 	plan.title = fmt::format("Run {} of queue {}", ids.size() == 1 ? "a job" : "jobs", in_quotes(plan.queue));
 	plan.verb = "Run";
 	plan.effect = "A job keeps its id, and a dead one gets fresh attempts. A pause or a limit still holds it back. "
@@ -319,7 +315,6 @@ plan_run_jobs(Plan &plan)
 
 	if (state != "scheduled" && state != "retrying" && state != "scheduled, retrying")
 		throw UsageError("invalid state " + in_quotes(state), "It must be scheduled or retrying.");
-	plan.connection.require_1_2("running jobs");
 	plan.title = fmt::format("Run the matching jobs of queue {}", in_quotes(plan.queue));
 	plan.verb = "Run";
 	plan.effect = "The jobs that match when you confirm lose the times at which they were due. A pause or a limit "
@@ -361,9 +356,6 @@ plan_signal(Plan &plan)
 	const std::string job = key ? "job with the dedup key " + in_quotes(target) : "job " + target;
 	const std::string signal = "signal " + in_quotes(plan.required("step"));
 
-	plan.connection.require_1_3("sending a signal");
-	if (key || plan.flag("keep"))
-		plan.connection.require_1_4(key ? "a signal by dedup key" : "keeping a signal");
 	plan.title = fmt::format("Send {} to the {} in queue {}", signal, job, in_quotes(plan.queue));
 	plan.verb = "Send";
 	plan.effect = "The job goes on as soon as it waits for this signal. This cannot be undone.";

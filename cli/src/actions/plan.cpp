@@ -195,9 +195,7 @@ Plan::touch(std::int64_t number, const char *noun)
 std::string
 Plan::kind() const
 {
-	const Result found = connection.run(
-		connection.is_before_1_2() ? Statement("SELECT kind FROM queen.list_queues() WHERE queue = ").value(queue)
-								   : Statement("SELECT kind FROM queen.describe_queues(").value(queue).sql(")"));
+	const Result found = connection.run(Statement("SELECT kind FROM queen.describe_queues(").value(queue).sql(")"));
 
 	return found.empty() ? "" : found.value().text();
 }

@@ -66,13 +66,9 @@ listed_options(const Plan &plan)
 Statement
 options_in_force(const Plan &plan)
 {
-	return plan.connection.is_before_1_2()
-			   ? Statement("(SELECT key, value FROM queen.list_queues(), jsonb_each_text(options) WHERE queue = ")
-					 .value(plan.queue)
-					 .sql(")")
-			   : Statement("(SELECT key, value FROM queen.describe_queues(")
-					 .value(plan.queue)
-					 .sql("), jsonb_each_text(options))");
+	return Statement("(SELECT key, value FROM queen.describe_queues(")
+		.value(plan.queue)
+		.sql("), jsonb_each_text(options))");
 }
 
 /* Shows the old values, and warns if the queue would keep something for a shorter time than it does now. */
@@ -83,9 +79,7 @@ compare_options(Plan &plan, const std::string &options)
 		return;
 
 	const Statement declared =
-		plan.connection.is_before_1_2()
-			? Statement("NULL")
-			: Statement("(SELECT declared ->> key FROM queen.describe_queues(").value(plan.queue).sql("))");
+		Statement("(SELECT declared ->> key FROM queen.describe_queues(").value(plan.queue).sql("))");
 	/* "default" restores what queen.declare_queue has asked for, if anything */
 	const Result found = plan.connection.run(
 		Statement(
@@ -207,7 +201,6 @@ plan_skip(Plan &plan)
 	const std::string group = plan.required("group");
 	const std::string partition = plan.required("partition");
 
-	plan.connection.require_1_2("skipping a message");
 	plan.title = "Skip a message of queue " + in_quotes(plan.queue);
 	plan.verb = "Skip";
 	plan.effect = "It becomes a dead letter, which you can retry later, and the partition continues at once.";
@@ -236,7 +229,6 @@ plan_retry_blocked(Plan &plan)
 	const std::string group = plan.required("group");
 	const OptionalText partition = plan.optional("partition");
 
-	plan.connection.require_1_4("retrying blocked partitions");
 	plan.title = "Retry the blocked partitions of queue " + in_quotes(plan.queue);
 	plan.verb = "Retry now";
 	plan.effect = "The messages that wait for a retry are delivered now. Each partition keeps its order.";
@@ -353,7 +345,6 @@ plan_limit(Plan &plan)
 								 : plan.optional("key");
 	std::string options;
 
-	plan.connection.require_1_2("a limit for one key");
 	plan.title = fmt::format("Change the limits of {} in queue {}", key ? "key " + in_quotes(*key) : "a key",
 							 in_quotes(plan.queue));
 	plan.verb = "Change";
@@ -391,7 +382,6 @@ plan_dismiss(Plan &plan)
 	const OptionalText group = plan.optional("group");
 	const OptionalText subject = plan.optional("subject");
 
-	plan.connection.require_1_4("dismissing a problem");
 	plan.title = "Dismiss a problem of queue " + in_quotes(plan.queue);
 	plan.verb = "Dismiss";
 	plan.effect = "It is hidden from everybody, and its alert ends. It comes back when it has a new cause.";

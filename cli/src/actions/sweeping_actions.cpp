@@ -5,7 +5,6 @@
 
 #include "actions/plan.h"
 #include "output/units.h"
-#include "queries/messages.h"
 
 namespace queen::cli
 {
@@ -84,7 +83,7 @@ look_at_moves(Plan &plan, const Seek &seek)
 void
 look_at_retention(Plan &plan, const Seek &seek)
 {
-	if ((!seek.time && !seek.offset) || plan.connection.is_before_1_4())
+	if (!seek.time && !seek.offset)
 		return;
 
 	Statement query = Statement("SELECT until FROM queen.deleted_until(")
@@ -134,9 +133,8 @@ look_at_log(Plan &plan)
 }
 
 void
-look_at_all_jobs(Plan &plan, const char *other_states)
+look_at_all_jobs(Plan &plan, const std::string &states)
 {
-	const std::string states = queries::with_waiting(plan.connection, plan.queue, other_states);
 	const Statement criteria = Statement().named("state", states);
 
 	plan.touch_jobs(criteria, states);
@@ -152,7 +150,6 @@ no_queue(const Plan &plan)
 void
 plan_removal(Plan &plan, Sql function, const char *verb, const char *done)
 {
-	plan.connection.require_1_2("purging or dropping a queue");
 	plan.verb = fmt::format("{} the queue", verb);
 	plan.title = fmt::format("{} queue {}", verb, in_quotes(plan.queue));
 	plan.destroys = plan.needs_consent = plan.is_bulk = true;
@@ -172,7 +169,6 @@ plan_move(Plan &plan, Seek seek, const OptionalText &to)
 
 	if (to == "beginning")
 		seek.offset = 0;
-	plan.connection.require_1_2("moving a group");
 	plan.title = "Move " + move;
 	plan.verb = "Move the group";
 	plan.effect =
@@ -245,7 +241,7 @@ plan_purge(Plan &plan)
 		look_at_log(plan);
 	else
 	{
-		look_at_all_jobs(plan, "scheduled, ready, running, retrying");
+		look_at_all_jobs(plan, "scheduled, ready, running, retrying, waiting");
 		plan.effect = "Timers and cron rules are counted as scheduled, too. " + plan.effect;
 	}
 }
@@ -263,7 +259,8 @@ plan_drop(Plan &plan)
 		"The queue is deleted with its messages, options, groups, dead letters, finished jobs, timers and cron "
 		"rules. A producer or worker that still runs may create it again. This cannot be undone.";
 	if (kind == "work")
-		look_at_all_jobs(plan, "scheduled, ready, running, retrying, dead, completed, cancelled, expired, replaced");
+		look_at_all_jobs(plan,
+						 "scheduled, ready, running, retrying, dead, completed, cancelled, expired, replaced, waiting");
 	else
 		tell_count(plan, "Timers", "SELECT queen.count_timers(");
 	tell_count(plan, "Cron rules", "SELECT count(*) FROM queen.list_cron_rules(", ", max_rows => 100000)");

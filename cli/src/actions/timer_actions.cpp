@@ -39,8 +39,7 @@ from_rule(const Plan &plan, const std::string &key)
 
 	while (last > 0 && (key[last] & 0xc0) == 0x80)
 		last--;
-	return Statement(plan.connection.is_before_1_2() ? Sql(" FROM queen.list_crons(")
-													 : Sql(" FROM queen.list_cron_rules("))
+	return Statement(" FROM queen.list_cron_rules(")
 		.value(plan.queue)
 		.named("after_key", last > 0 ? OptionalText(key.substr(0, last)) : std::nullopt)
 		.sql(", max_rows => 100000) WHERE timer_key = ")
@@ -75,7 +74,7 @@ is_job(const Plan &plan, const std::string &id)
 {
 	const std::string kind = plan.kind();
 
-	if (!kind.empty() || plan.connection.is_before_1_2())
+	if (!kind.empty())
 		return kind != "log";
 	try
 	{
@@ -94,7 +93,6 @@ is_job(const Plan &plan, const std::string &id)
 void
 run_as_job(Plan &plan, const std::string &id)
 {
-	plan.connection.require_1_2("running a job");
 	plan.statement = plan.call("run_job").sql(", ").value(id).sql(")");
 	plan.judge = [id](const Result &verdicts) { return judge_run_jobs(verdicts, {id}, std::nullopt); };
 }
@@ -132,7 +130,6 @@ switch_rule(Plan &plan, bool pauses)
 {
 	const std::string key = plan.required("timer");
 
-	plan.connection.require_1_4("pausing a cron rule");
 	plan.title = fmt::format("{} a cron rule of queue {}", pauses ? "Pause" : "Resume", in_quotes(plan.queue));
 	plan.verb = pauses ? "Pause the rule" : "Resume the rule";
 	plan.effect = pauses ? "It sends nothing until it is resumed, even if a deployment declares it again."

@@ -75,6 +75,10 @@ Links::connect(int server, const ConnectionOptions &options)
 		{
 			link->hold(std::make_unique<Connection>(options));
 		}
+		catch (const UpdateNeeded &error)
+		{
+			link->fail(Error(error.what(), error.hint, ExitStatus::no_connection));
+		}
 		catch (const std::exception &error)
 		{
 			link->fail(ConnectionError(error.what()));

@@ -18,7 +18,7 @@ struct Option
 	const char *name;
 	char letter;	   /* 0: none */
 	const char *value; /* what the help calls it; null for a flag */
-	const char *help;
+	const char *help;  /* null: help, manual page and completion leave the option out */
 	bool repeats = false;
 };
 

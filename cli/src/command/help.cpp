@@ -44,9 +44,10 @@ list_of(const char *title, const std::vector<Option> &options)
 	std::string out = options.empty() ? "" : std::string("\n") + title + ":\n";
 
 	for (const Option &option : options)
-		out += wrapped((option.letter != 0 ? std::string("  -") + option.letter + ", --" : "      --") + option.name +
-						   (option.value != nullptr ? std::string("=") + option.value : ""),
-					   option.help, option_width);
+		if (option.help != nullptr)
+			out += wrapped((option.letter != 0 ? std::string("  -") + option.letter + ", --" : "      --") +
+							   option.name + (option.value != nullptr ? std::string("=") + option.value : ""),
+						   option.help, option_width);
 	return out;
 }
 

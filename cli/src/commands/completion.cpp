@@ -105,8 +105,11 @@ candidates(std::vector<std::string> words)
 	}
 
 	if (last.starts_with('-'))
+	{
 		for (const Option &option : options)
-			found.push_back(std::string("--") + option.name);
+			if (option.help != nullptr)
+				found.push_back(std::string("--") + option.name);
+	}
 	else if (command == nullptr)
 		for (const Command &known : all_commands())
 			found.emplace_back(known.name);

@@ -13,17 +13,10 @@ void
 show_options(Steering &steering)
 {
 	const std::string &queue = steering.parameters["queue"];
-	Connection &connection = steering.connection();
-	Statement query("SELECT key AS option, value, value #>> '{}' AS _value ");
-
-	if (connection.is_before_1_2())
-		query.sql("FROM queen.list_queues(), jsonb_each(options) WHERE queue = ").value(queue);
-	else if (connection.is_before_1_3())
-		query.sql("FROM queen.describe_queues(").value(queue).sql("), jsonb_each(options)");
-	else
-		query.sql(", source FROM queen.describe_queues(").value(queue).sql(") q, queen.list_options(q.queue) o (key)");
-
-	const Result options = connection.run(query.sql(" ORDER BY key"));
+	const Result options = steering.connection().run(
+		Statement("SELECT key AS option, value, value #>> '{}' AS _value, source FROM queen.describe_queues(")
+			.value(queue)
+			.sql(") q, queen.list_options(q.queue) o (key) ORDER BY key"));
 
 	if (options.empty())
 		throw Error("queue \"" + queue + "\" does not exist, or this role may not see it",
@@ -49,7 +42,7 @@ configure(const Arguments &arguments)
 	if (arguments.operands.size() > 1)
 		return steering.perform("configure");
 	steering.refuse({"dry-run", "yes"}, "without an option to set");
-	needing_right(steering.connection().is_before_1_2() ? "admin" : "consumer", [&] { show_options(steering); });
+	needing_right("consumer", [&] { show_options(steering); });
 	return ExitStatus::ok;
 }
 

@@ -37,11 +37,11 @@ selections(Steering &steering)
 
 /* An item for FROM with the types of each cause, the most frequent first. It is empty where they cannot be known. */
 Statement
-types_of_causes(const Connection &connection, const DeadSelection &selection)
+types_of_causes(const DeadSelection &selection)
 {
 	const auto &filters = selection.filters;
 
-	if (connection.is_before_1_3() || filters.size() > filters.count("cause"))
+	if (filters.size() > filters.count("cause"))
 		return Statement("(SELECT NULL::text AS cause, NULL::text[] AS types) t");
 	return Statement("(SELECT cause, array_agg(type ORDER BY count DESC, type) AS types FROM queen.list_job_causes(")
 		.value(selection.queue)
@@ -79,7 +79,7 @@ show_causes(Steering &steering, std::int64_t limit)
 					 "types[1] || coalesce(' +' || nullif(cardinality(types) - 1, 0), '') AS _types FROM (")
 				.append(all[i].causes(connection, std::min<std::int64_t>(limit, INT32_MAX), INT32_MAX))
 				.sql(") c LEFT JOIN ")
-				.append(types_of_causes(connection, all[i]))
+				.append(types_of_causes(all[i]))
 				.sql(" USING (cause)");
 		printer.print(connection.run(query.sql(" ORDER BY queue, count DESC, cause")));
 	}
@@ -107,9 +107,9 @@ show_letters_by_id(Steering &steering)
 		const Statement own = Statement().value(queue).sql("::text AS queue, * ");
 		const bool is_table = steering.format == RowFormat::table;
 		const Result page = pager.run(connection, Statement("SELECT ")
-													  .append(is_table ? full_content(connection) : own)
+													  .append(is_table ? full_content() : own)
 													  .sql(", ")
-													  .append(is_table ? own : full_content(connection))
+													  .append(is_table ? own : full_content())
 													  .sql(" ")
 													  .append(dead_letters_by_id(queue, {from, to})));
 
@@ -221,8 +221,6 @@ dead(const Arguments &arguments)
 		return change(steering, arguments);
 	steering.refuse({"delay", "message", "merge", "forget", "dry-run", "yes"}, "without --retry or --discard");
 	needing_right("admin", [&] { show(steering, arguments); });
-	if (steering.connection().is_before_1_2() && arguments.operands.size() < 2)
-		note("Version 1.1 of the extension counts and searches only the oldest 100,000 dead letters of a queue.");
 	return ExitStatus::ok;
 }
 

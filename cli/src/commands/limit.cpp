@@ -20,7 +20,6 @@ show_limits(Steering &steering, const OptionalText &key)
 		{{"key", Show::whole}, {"max_in_flight"}, {"rate_limit"}, {"rate_interval"}, {"changed_at", Show::age}});
 	OptionalText after;
 
-	steering.connection().require_1_2("a limit for one key");
 	do
 	{
 		const Result page = steering.connection().run(

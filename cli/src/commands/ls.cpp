@@ -84,7 +84,7 @@ list_queues(Connection &db, const Arguments &arguments)
 				 {"kind"},
 				 {"paused", Show::by_type, Keep::if_used},
 				 {"ready"},
-				 db.is_before_1_2() ? Column{"in_flight"} : Column{"_running", Show::by_type, Keep::always, "running"},
+				 {"_running", Show::by_type, Keep::always, "running"},
 				 {"retrying", Show::by_type, Keep::if_room},
 				 {"blocked", Show::by_type, Keep::if_used},
 				 {"scheduled", Show::by_type, Keep::if_used},
@@ -100,15 +100,14 @@ list_queues(Connection &db, const Arguments &arguments)
 		return;
 	for (const Row queue : queues)
 		if (queue["collected_at"].is_null())
-			lacks_counts |= db.is_before_1_2() || queue["ready"].is_null();
+			lacks_counts |= queue["ready"].is_null();
 		else
 			age = std::max(age, seconds_since(queue["collected_at"].view()));
 	if (age >= 1)
 		note("The counts were collected " + human_age(age) + ".");
 	if (lacks_counts)
-		note(db.is_before_1_2() ? "Before version 1.2 of the extension, counts need the role pg_monitor."
-								: "Counts that are missing have not been collected yet; \"queen status\" says if they "
-								  "never will be.");
+		note("Counts that are missing have not been collected yet; \"queen status\" says if they "
+			 "never will be.");
 }
 
 void
@@ -129,7 +128,6 @@ list_partitions(Connection &db, const Arguments &arguments, const std::string &q
 								   {"end_offset", Show::whole},
 								   {"newest_at", Show::age, Keep::if_room, "newest"}};
 
-	db.require_1_2("listing partitions");
 	if (arguments.has("group"))
 		columns.insert(columns.end(), {{"committed", Show::whole},
 									   {"lag"},
@@ -157,8 +155,6 @@ list_schedules(Connection &db, const Arguments &arguments, const std::string &qu
 	if (of_timers)
 		start.append(brief_content(db))
 			.sql(" FROM (SELECT t.*, p.message, p.payload, p.headers FROM queen.list_timers(");
-	else if (db.is_before_1_2())
-		start.sql("message::text AS _arguments FROM queen.list_crons(");
 	else
 		start.append(brief_content(db)).sql(" FROM queen.list_cron_rules(");
 	print_pages(arguments, of_timers ? "timers" : "cron rules",
@@ -212,8 +208,6 @@ ls(const Arguments &arguments)
 		list_queues(*db, arguments);
 	else
 	{
-		db->require_1_2("listing messages");
-
 		MessageSelection selection = selection_of(*db, arguments, true);
 
 		if (const OptionalText text = search_text(arguments, arguments.text("search")))

@@ -52,9 +52,10 @@ list_of(const std::vector<Option> &options)
 	std::string out;
 
 	for (const Option &option : options)
-		out += fmt::format(".TP\n\\fB{}\\-\\-{}\\fR{}\n{}\n",
-						   option.letter != 0 ? fmt::format("\\-{}, ", option.letter) : "", roff(option.name),
-						   option.value != nullptr ? "=\\fI" + roff(option.value) + "\\fR" : "", roff(option.help));
+		if (option.help != nullptr)
+			out += fmt::format(".TP\n\\fB{}\\-\\-{}\\fR{}\n{}\n",
+							   option.letter != 0 ? fmt::format("\\-{}, ", option.letter) : "", roff(option.name),
+							   option.value != nullptr ? "=\\fI" + roff(option.value) + "\\fR" : "", roff(option.help));
 	return out;
 }
 

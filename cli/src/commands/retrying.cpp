@@ -28,7 +28,6 @@ show_retry_causes(Steering &steering, const Arguments &arguments)
 										 {"next_run_at", Show::age, Keep::if_room, "next"},
 										 {"_cause", Show::whole, Keep::always, "cause"}});
 
-	db.require_1_3("grouping jobs by cause");
 	for (const QueueName &name : queue_names(db, queue))
 		try
 		{
@@ -90,7 +89,6 @@ retrying(const Arguments &arguments)
 		MessageSelection selection = {.type = arguments.text("type"), .cause = steering.parameters["cause"]};
 
 		selection.add_states(retried_states);
-		steering.connection().require_1_3("listing retries");
 		print_messages(steering.connection(), arguments, arguments.operand(0), selection, arguments.operands.empty());
 	}
 	else

@@ -13,9 +13,6 @@ ExitStatus
 search(const Arguments &arguments)
 {
 	const auto db = arguments.connect();
-
-	db->require_1_2("searching");
-
 	queries::MessageSelection selection = selection_of(*db, arguments, true);
 
 	queries::add_search_or_id(*db, arguments.operand(1), selection, *search_text(arguments, arguments.operands[0]));

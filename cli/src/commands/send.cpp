@@ -130,7 +130,6 @@ read_options(const Arguments &arguments)
 	options.accepted = accepted_by(arguments);
 	/* a script that describes its table knows its exporter; one with --skip-bad has said what becomes of such rows */
 	options.allows_omitted_cells = is_among(kind, "csv tsv") && options.header_line && !arguments.has("skip-bad");
-	options.has_exact_keys = arguments.has("exact-keys");
 	options.is_in_a_hurry = arguments.has("commit-every");
 	return options;
 }
@@ -215,8 +214,6 @@ fit_to_queue(const Arguments &arguments, Connection &connection, const OptionalT
 	if (!to.is_work && (to.delay || to.deliver_at) &&
 		first_given(arguments, {"dedup-key", "dedup-key-from"}) != nullptr)
 		throw UsageError("in a log queue, a message for later cannot have a dedup key");
-	if (to.max_attempts != 0)
-		connection.require_1_2("option --max-attempts");
 	if (!found)
 		to.needs_creating = !connection.run("SELECT current_setting('queen.auto_create')::boolean").value().boolean();
 	if (!to.headers)
@@ -313,7 +310,6 @@ const CommandEntry send_entry({
 		{"type-from", 0, "FIELD", "work queue: take each job's type from this field"},
 		{"dedup-key", 0, "KEY", "the dedup key of a single message"},
 		{"dedup-key-from", 0, "FIELD", "take each message's dedup key from this field"},
-		{"exact-keys", 0, nullptr, "take a cell or word such as 7.0 as it is, and not as 7"},
 		{"on-duplicate", 0, "ACTION", "work queue: drop (the default), replace or error"},
 		{"headers", 0, "JSON", "an object that is delivered with each message"},
 		{"delay", 0, "INTERVAL", "deliver after this time, such as 10min"},

@@ -116,7 +116,7 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 		details.push_back({"groups", "Consumer groups", group_columns(), [&] {
 							   return db.run(Statement("SELECT * FROM queen.list_groups(").value(queue).sql(")"));
 						   }});
-	if (is_log && !db.is_before_1_2())
+	if (is_log)
 		details.push_back({"blocked_partitions",
 						   "Blocked partitions",
 						   {group,
@@ -133,24 +133,20 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 										  : "";
 						   },
 						   true,
-						   db.is_before_1_4()
-							   ? ""
-							   : "To end the retry delays of a group:\n  " +
-									 for_terminal(shell_command("run", {queue}, {"--blocked", "--group", "GROUP"})) +
-									 "\n"});
-	if (!db.is_before_1_2())
-		details.push_back({"limits",
-						   "Limits",
-						   {group,
-							{"key", Show::whole, Keep::if_used},
-							{"at_limit"},
-							{"in_flight"},
-							{"delivered", Show::by_type, Keep::if_used},
-							{"waiting_since", Show::age, Keep::if_room}},
-						   [&] { return limits_of(db, queue, section_rows + 1); },
-						   {},
-						   true});
-	if (!is_log && !db.is_before_1_2())
+						   "To end the retry delays of a group:\n  " +
+							   for_terminal(shell_command("run", {queue}, {"--blocked", "--group", "GROUP"})) + "\n"});
+	details.push_back({"limits",
+					   "Limits",
+					   {group,
+						{"key", Show::whole, Keep::if_used},
+						{"at_limit"},
+						{"in_flight"},
+						{"delivered", Show::by_type, Keep::if_used},
+						{"waiting_since", Show::age, Keep::if_room}},
+					   [&] { return limits_of(db, queue, section_rows + 1); },
+					   {},
+					   true});
+	if (!is_log)
 		details.push_back({"key_limits",
 						   "Keys with limits of their own",
 						   {{"key", Show::whole}, {"options"}, {"changed_at", Show::age, Keep::if_room, "changed"}},
@@ -162,7 +158,7 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 						   },
 						   {},
 						   true});
-	if (!is_log && !db.is_before_1_3())
+	if (!is_log)
 		details.push_back({"types",
 						   "Job types",
 						   type_columns(false),
@@ -175,7 +171,7 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 				  {"paused"},
 				  {"scheduled"},
 				  {"ready"},
-				  {is_log || db.is_before_1_2() ? "in_flight" : "running"},
+				  {is_log ? "in_flight" : "running"},
 				  {"retrying"},
 				  {"waiting", Show::by_type, Keep::if_used},
 				  {"blocked", Show::by_type, Keep::if_used},
@@ -317,7 +313,6 @@ void
 list_jobs_of_step(Connection &db, RowFormat format, const FoundMessage &found, const std::string &step,
 				  const std::string &only)
 {
-	db.require_1_3("listing the jobs of a step");
 	if (found.part.source != Source::jobs ||
 		run_with_right(db, "reader", select_steps(db, flow_job(found.row), {"steps", 1, step})).empty())
 		throw Error(fmt::format("{} has no step \"{}\"", found.row["message_id"].view(), step),
@@ -359,12 +354,12 @@ show_message(Connection &db, RowFormat format, const FoundMessage &found)
 						   [&] { return attempts_of(db, found.row); }});
 	try
 	{
-		if (is_job && format != RowFormat::csv && !db.is_before_1_3())
+		if (is_job && format != RowFormat::csv)
 			add_flow_details(db, format, flow_job(found.row), details);
 	}
 	catch (const Error &error)
 	{
-		if (!hides_steps(error))
+		if (!is_out_of_reach(error))
 			throw;
 		if (found.row["state"].view() == "waiting")
 			note("Seeing its flow needs the reader or producer right.");
@@ -498,9 +493,8 @@ show(const Arguments &arguments)
 		/* a role that is limited to some queues may not even ask about other names */
 		const auto is_named = [&](const QueueName &other) { return other.name == *queue; };
 
-		if (!may_be_id ||
-			(is_short_id(*queue) && (db->is_before_1_3() || !may_call(*db, "describe_queues", Statement()))) ||
-			(!db->is_before_1_2() && std::ranges::any_of(queue_names(*db, {}), is_named)))
+		if (!may_be_id || (is_short_id(*queue) && !may_call(*db, "describe_queues", Statement())) ||
+			std::ranges::any_of(queue_names(*db, {}), is_named))
 		{
 			const Result found = describe_queues(*db, queue);
 

@@ -30,7 +30,8 @@ problems_of(Connection &connection, const std::set<std::string> &queues)
 {
 	Statement statement(
 		"SELECT severity, code, tenant, queue, consumer_group, since, message, detail, hint, tenant <> ");
-	const bool has_subjects = queries::has_stat_problems(connection);
+	/* a proxy lacks stat_problems */
+	const bool has_subjects = !connection.spans_cluster();
 	const Sql function = has_subjects ? Sql("queen.stat_problems") : Sql("queen.list_problems");
 
 	statement.sql(queries::own_tenant)
@@ -120,9 +121,7 @@ std::vector<std::string>
 commands_for_jobs(Connection &connection, const std::string &queue, bool are_failing)
 {
 	std::vector<std::string> commands;
-	const std::string filter = !are_failing					? "--state=scheduled"
-							   : connection.is_before_1_3() ? "--state=retrying,dead"
-															: "--failed";
+	const std::string filter = are_failing ? "--failed" : "--state=scheduled";
 
 	try
 	{
@@ -134,13 +133,13 @@ commands_for_jobs(Connection &connection, const std::string &queue, bool are_fai
 	}
 	catch (const Error &error)
 	{
-		/* the queue is gone, or the extension awaits its update; the problem matters more */
+		/* the queue is gone; the problem matters more */
 		if (error.status != ExitStatus::failed)
 			throw;
 	}
 	if (commands.empty())
 		commands.push_back(shell_command("ls", {queue}, {filter}));
-	if (are_failing && !connection.is_before_1_3())
+	if (are_failing)
 		commands.push_back(shell_command("retrying", {queue}));
 	return commands;
 }
@@ -249,8 +248,34 @@ print_cluster(Connection &connection, std::int64_t limit)
 bool
 sees_only_some_queues(Connection &connection)
 {
-	return !connection.is_before_1_3() &&
-		   !connection.run(Statement("SELECT queen.has_right('list_problems', '~?')")).value().boolean();
+	return !connection.run(Statement("SELECT queen.has_right('list_problems', '~?')")).value().boolean();
+}
+
+/* The update is then the only problem. It is critical, because a health check must not pass without a look at the queues. */
+ExitStatus
+report_update(Connection &connection, const UpdateNeeded &update, RowFormat format, const std::string &fail_on)
+{
+	const Result problem = connection.run(
+		Statement("SELECT 'critical' AS severity, 'update_needed' AS code, NULL::uuid AS tenant, NULL AS queue, "
+				  "NULL AS consumer_group, NULL::timestamptz AS since, ")
+			.value("The " + std::string(update.what()))
+			.sql("::text AS message, 'Until the update, the queues are not examined, "
+				 "and the other commands do not work.' AS detail, ")
+			.value(update.hint)
+			.sql("::text AS hint"));
+
+	try
+	{
+		if (format == RowFormat::table)
+			write_output(problem_paragraph(problem[0]));
+		else
+			print_rows(format, problem);
+	}
+	catch (const OutputClosed &)
+	{
+		/* the exit status must still tell */
+	}
+	return exit_status_for(problem, fail_on);
 }
 
 ExitStatus
@@ -275,7 +300,17 @@ run_status(const Arguments &arguments)
 
 	const auto connection = arguments.connect();
 
-	connection->require_1_2("queen status");
+	try
+	{
+		connection->check_extension();
+	}
+	catch (const UpdateNeeded &update)
+	{
+		/* a script that asks for a list expects other columns */
+		if (wants_list)
+			throw;
+		return report_update(*connection, update, format, fail_on);
+	}
 	if (wants_list && !connection->is_proxy())
 		throw Error(std::string("option --") + list->option + " needs a proxy of a cluster, and this database is none");
 	try
@@ -344,6 +379,7 @@ const CommandEntry status_entry({
 				 {"a health check for two queues", "queen status mail orders --fail-on critical"},
 				 {"the queues without a worker", "queen status | jq -r 'select(.code == \"no_consumer\").queue'"}},
 	.run = run_status,
+	.needs_extension = false,
 });
 
 } // namespace

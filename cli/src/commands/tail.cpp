@@ -84,13 +84,9 @@ tail(const Arguments &arguments)
 		arguments.operands[0], {}, row_format(arguments), static_cast<int>(arguments.integer("last", 10, 0, 100'000))};
 	const std::chrono::milliseconds interval = arguments.duration("interval", 500ms);
 	std::unique_ptr<Connection> db = arguments.connect();
-
-	db->require_1_2("following a queue");
-
 	const queries::QueueName queue = queries::queue_names(*db, following.queue)[0];
 
 	following.selection = selection_of(*db, arguments, false);
-	following.id_column = id_column(*db);
 	if (const OptionalText text = search_text(arguments, arguments.text("search")))
 		following.selection.add_search(*db, *text);
 	if (queue.is_log && (arguments.has("state") || arguments.has("error") || following.selection.cause))

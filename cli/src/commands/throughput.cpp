@@ -70,9 +70,6 @@ print_history(const Arguments &arguments, std::int64_t period)
 						 "The steps are 15 minutes within a day, an hour within a week, and beyond that a day.");
 
 	const auto db = arguments.connect();
-
-	db->require_1_4("the history of a type, or of more than a day");
-
 	const Result steps = queries::run_with_right(
 		*db, "reader",
 		Statement("SELECT *, to_char(start_at, 'YYYY-MM-DD HH24:MI') AS _time FROM queen.stat_history(")
@@ -114,9 +111,6 @@ throughput(const Arguments &arguments)
 		return print_history(arguments, period);
 
 	const auto db = arguments.connect();
-
-	db->require_1_2("throughput");
-
 	const Result steps =
 		queries::run_with_right(*db, "reader",
 								Statement("SELECT *, to_char(start_at, 'HH24:MI') AS _time FROM queen.throughput(")

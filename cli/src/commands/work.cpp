@@ -6,6 +6,7 @@
 
 #include <ctime>
 #include <set>
+#include <utility>
 
 #include "base/signals.h"
 #include "base/text.h"
@@ -49,15 +50,13 @@ handlers_of(const Arguments &arguments, Log &log)
 			arguments.has("url") ? "a program and --url cannot be used together"
 								 : "there is neither a program nor a URL",
 			"Put two hyphens before a program, as in \"queen work QUEUE -- PROGRAM\", or use \"queen work QUEUE --url URL\".");
-	for (const char *option : {"header", "secret-file", "on-410", "on-429", "needs"})
+	for (const char *option : {"header", "secret-file", "on-429", "needs"})
 		if (arguments.has(option) && !arguments.has("url"))
 			throw UsageError(fmt::format("option --{} needs --url", option));
 	if (!arguments.has("url"))
 		return program_handlers(arguments.program, log);
 
-	EndpointOptions endpoint = {.url = *arguments.text("url"),
-								.retries_gone = arguments.choice("on-410", {"fail", "retry"}) == "retry",
-								.wraps = arguments.text("needs") == "body"};
+	EndpointOptions endpoint = {.url = *arguments.text("url"), .wraps = arguments.text("needs") == "body"};
 
 	for (const std::string &header : arguments.all("header"))
 		for (const std::string &line : header.starts_with('@') ? lines_of(header.substr(1)) : std::vector{header})
@@ -126,25 +125,46 @@ text_line(const Task &task, const char *outcome)
 		   column(std::string(error_headline(task.verdict.error))) + "\n";
 }
 
-std::optional<bool>
-is_second(const Arguments &arguments, const char *option, const char *first, const char *second,
-		  std::optional<bool> otherwise = std::nullopt)
-{
-	return arguments.has(option) ? arguments.choice(option, {first, second}) == second : otherwise;
-}
-
-/* True, or else unset, so that the worker still warns of the traps. */
-std::optional<bool>
-has_defaults_of_1_4(const Arguments &arguments)
+/* The manual of 1.4 tells users to pass this. A worker that had it derived its idempotency keys before the update, too. */
+bool
+has_defaults_option(const Arguments &arguments)
 {
 	const char *inherited = std::getenv("QUEEN_DEFAULTS");
-	const std::string version = arguments.has("defaults") || inherited == nullptr || *inherited == '\0'
-									? arguments.choice("defaults", {"1.3", "1.4"})
-									: inherited;
+	const std::string value = arguments.text("defaults").value_or(inherited != nullptr ? inherited : "");
 
-	if (version != "1.3" && version != "1.4")
-		throw UsageError("invalid value \"" + version + "\" for QUEEN_DEFAULTS", "Valid values are 1.3, 1.4.");
-	return version == "1.4" ? std::optional(true) : std::nullopt;
+	if (value != "1.4" && (!value.empty() || arguments.has("defaults")))
+		throw UsageError(fmt::format("invalid value \"{}\" for {}", value,
+									 arguments.has("defaults") ? "option --defaults" : "QUEEN_DEFAULTS"),
+						 "It is no longer needed: remove it.");
+	return !value.empty();
+}
+
+/* A worker may be deployed before the extension is updated. Returns null if it is stopped while it waits for that. */
+std::unique_ptr<Connection>
+connect_when_updated(const Arguments &arguments, Log &log, Health &health)
+{
+	for (bool is_waiting = false; !is_waiting || sleep_unless_stopped(1s);)
+	{
+		try
+		{
+			return arguments.connect();
+		}
+		catch (const UpdateNeeded &error)
+		{
+			if (arguments.has("until-empty") || arguments.has("max-messages"))
+				throw;
+			if (!std::exchange(is_waiting, true))
+				log.warn(fmt::format("{}; waiting for the update. {}", error.what(), error.hint));
+		}
+		catch (const Error &error)
+		{
+			/* an upgrade restarts the server */
+			if (!is_waiting || error.status == ExitStatus::failed)
+				throw;
+		}
+		health.note_turn("the extension is too old; waiting for ALTER EXTENSION UPDATE", false);
+	}
+	return nullptr;
 }
 
 ExitStatus
@@ -152,7 +172,6 @@ run_work(const Arguments &arguments)
 {
 	const bool is_json =
 		arguments.has("format") ? arguments.choice("format", {"table", "ndjson"}) == "ndjson" : !output_is_terminal();
-	const std::optional<bool> safer = has_defaults_of_1_4(arguments);
 	Log log;
 	WorkerOptions options = {
 		.group = arguments.text("group"),
@@ -164,14 +183,13 @@ run_work(const Arguments &arguments)
 		.timeout = arguments.has("timeout") ? std::optional(arguments.duration("timeout", 0s)) : std::nullopt,
 		.posts_to_url = arguments.has("url"),
 		.passes_needs = arguments.has("needs") ? arguments.choice("needs", {"none", "header", "body"}) != "none"
-											   : safer || !arguments.has("url"),
-		.results = !arguments.has("results") && safer ? "all" : arguments.choice("results", {"needed", "all", "none"}),
-		.keys_by_content = is_second(arguments, "idempotency-key", "id", "content", safer),
-		.retries = arguments.has("retries")
-					   ? OptionalText(arguments.choice("retries", {"queue", "standard", "unlimited"}))
-				   : safer ? OptionalText("standard")
+											   : !arguments.has("url"),
+		.results = arguments.choice("results", {"all", "needed", "none"}),
+		.retries = arguments.choice("retries", {"standard", "unlimited"}),
+		.derived_keys_before_update = has_defaults_option(arguments),
+		.pauses_keys = arguments.has("on-429")
+						   ? std::optional(arguments.choice("on-429", {"pause-all", "pause-key"}) == "pause-key")
 						   : std::nullopt,
-		.pauses_keys = is_second(arguments, "on-429", "pause-all", "pause-key"),
 		.make_handler = handlers_of(arguments, log),
 		.describe = is_json ? json_line : text_line,
 	};
@@ -181,12 +199,14 @@ run_work(const Arguments &arguments)
 	if (const char *address = std::getenv("QUEEN_HEALTH"); address != nullptr && *address != '\0')
 		health_server.emplace(address, health);
 
-	std::unique_ptr<Connection> connection = arguments.connect();
+	catch_hangup();
+	catch_quiet_signal();
+
+	std::unique_ptr<Connection> connection = connect_when_updated(arguments, log, health);
 	std::set<std::string> seen;
 
-	connection->require_1_2("queen work");
-	if (options.retries == "unlimited")
-		connection->require_1_4("--retries unlimited");
+	if (!connection)
+		return ExitStatus::ok;
 	options.connection = arguments.connection_options();
 	for (const std::string &queue : arguments.operands)
 		if (seen.insert(queue).second)
@@ -194,8 +214,6 @@ run_work(const Arguments &arguments)
 	if (!is_json)
 		note(fmt::format("queen: taking messages from {}database \"{}\"", connection->is_proxy() ? "the nodes of " : "",
 						 PQdb(connection->get())));
-	catch_hangup();
-	catch_quiet_signal();
 	run_worker(std::move(connection), options, log, health);
 	return ExitStatus::ok;
 }
@@ -211,7 +229,7 @@ const CommandEntry work_entry({
 		"Takes messages from queues of either kind, in fair shares, and runs a program or calls a URL for each. The "
 		"messages of a partition are handled one after the other, in order. The worker extends leases for as long as the "
 		"work takes, stops work whose job is cancelled or whose lease is lost, reconnects, and prints a line for each "
-		"message. A message may be delivered twice, but its idempotency key stays the same.\n"
+		"message. A message may be delivered twice, but its idempotency key stays the same unless the message is corrected.\n"
 		"A program gets the message on standard input, and QUEEN_QUEUE, QUEEN_MESSAGE_ID, QUEEN_IDEMPOTENCY_KEY, "
 		"QUEEN_ATTEMPT, QUEEN_CONTENT_TYPE, QUEEN_HEADERS, QUEEN_TYPE, QUEEN_KEY, QUEEN_GROUP, QUEEN_PARTITION, QUEEN_OFFSET, "
 		"QUEEN_TRACEPARENT and QUEEN_TRACESTATE in its environment. Exit status 0 completes the message, 65 makes it a dead "
@@ -229,8 +247,7 @@ const CommandEntry work_entry({
 		"SIGTSTP does the same without a deadline, and the worker stays until it is stopped.",
 	.options =
 		{
-			{"defaults", 0, "VERSION",
-			 "1.4 implies --retries standard, --idempotency-key content, --results all and --needs header (default: QUEEN_DEFAULTS, or 1.3)"},
+			{"defaults", 0, "VERSION", nullptr},
 			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
 			{"start", 0, "WHERE",
 			 "where a new group begins: earliest, or latest for only the messages to come (default: earliest)"},
@@ -238,11 +255,9 @@ const CommandEntry work_entry({
 			{"timeout", 0, "DURATION",
 			 "fail a message after so long; 0 means never (default: never for a program, 1min for a URL, unless the queue has a time_limit)"},
 			{"retries", 0, "WHICH",
-			 "standard retries for days, and unlimited retries events for ever, unless the queue's options say otherwise; queue goes by those alone, which by default give up after 15s (default: queue)"},
-			{"idempotency-key", 0, "FROM",
-			 "with content, a corrected job gets a new key; with id, it keeps its key (default: id)"},
+			 "standard retries for days, and unlimited retries events for ever, unless the queue's options say otherwise (default: standard)"},
 			{"results", 0, "WHICH",
-			 "which jobs return a result: needed, none, or all, for a queue with keep_finished (default: needed)"},
+			 "which jobs return a result: all, needed for those that others need, or none (default: all)"},
 			{"stop-timeout", 0, "DURATION",
 			 "when stopping, end the work after so long and give its messages back (default: 25s)"},
 			{"until-empty", 0, nullptr, "stop when no message is ready, in progress or waiting for a retry"},
@@ -251,17 +266,16 @@ const CommandEntry work_entry({
 			{"header", 'H', "HEADER", "add \"Name: value\" to each request; @FILE adds the lines of a file", true},
 			{"needs", 0, "WHERE",
 			 "how the URL gets the results of a job's dependencies: header sends Queen-Needs, and body posts {\"message\": ..., \"needs\": ...} (default: none)"},
-			{"on-410", 0, "ACTION", "retry treats status 410 like any other failure (default: fail)"},
 			{"on-429", 0, "ACTION", "pause-key holds back only the message's key or partition (default: pause-all)"},
 			{"secret-file", 0, "FILE", "sign the requests with the secrets in this file"},
 			{"format", 0, "FORMAT", "table or ndjson; by default a table on a terminal, and ndjson elsewhere"},
 		},
 	.examples =
 		{
-			{"make thumbnails, four at a time", "queen work thumbnails -c 4 --defaults 1.4 -- ./thumbnail.py"},
+			{"make thumbnails, four at a time", "queen work thumbnails -c 4 -- ./thumbnail.py"},
 			{"post each customer's payments in order",
-			 "queen work payments -g webhooks -c 20 --defaults 1.4 --url http://localhost:8000/payments"},
-			{"work off a backlog, and stop", "queen work mail reports --defaults 1.4 --until-empty -- bin/run-job"},
+			 "queen work payments -g webhooks -c 20 --url http://localhost:8000/payments"},
+			{"work off a backlog, and stop", "queen work mail reports --until-empty -- bin/run-job"},
 		},
 	.run = run_work,
 	.takes_program = true,

@@ -15,8 +15,6 @@ namespace
 void
 list_processes(Connection &db, RowFormat format, const OptionalText &queue)
 {
-	db.require_1_3("option --processes");
-
 	Statement query("SELECT *, array_to_string(queues, ', ') AS _queues FROM ");
 
 	query.sql(db.spans_cluster() ? Sql("queen_cluster") : Sql("queen"));
@@ -44,7 +42,7 @@ list_processes(Connection &db, RowFormat format, const OptionalText &queue)
 	if (rows.empty() && format == RowFormat::table)
 		note(
 			"No processes are known. A role sees only those of its queues, and after a restart each shows at its next call. "
-			"Only a primary server that preloads queen tracks them, from version 1.3 of a library on.");
+			"Only a primary server that preloads queen tracks them.");
 }
 
 void
@@ -65,8 +63,6 @@ print_handlers(RowFormat format, const Result &rows)
 void
 list_handlers(Connection &db, RowFormat format, const OptionalText &queue)
 {
-	db.require_1_3("option --handlers");
-
 	const Result rows = queries::handlers(db, queue);
 
 	if (rows.empty() && queue && queries::queue_stats(db, {queue}).empty())
@@ -97,7 +93,6 @@ workers(const Arguments &arguments)
 		list_processes(*db, format, queue);
 		return ExitStatus::ok;
 	}
-	db->require_1_2("listing workers");
 
 	const Result rows = queries::run_with_right(
 		*db, "reader", queries::select_workers(*db, queue).sql(" ORDER BY queue, consumer_group, pid"));

@@ -6,6 +6,8 @@
 #include <poll.h>
 #include <sys/socket.h>
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <cstdio>
 #include <cstring>
@@ -28,7 +30,15 @@ using Clock = std::chrono::steady_clock;
 /* A server that does not answer a cancellation within this time counts as lost. */
 constexpr std::chrono::seconds cancel_patience(5);
 
-constexpr const char *update_hint = "Run ALTER EXTENSION queen UPDATE in this database.";
+/* Later versions offer all that this one does, so only an earlier one is refused. */
+void
+check_version(const char *extension, const std::string &version)
+{
+	if (strverscmp(version.c_str(), needed_version) < 0)
+		throw UpdateNeeded(fmt::format("extension \"{}\" has version {}, but this program needs {}", extension, version,
+									   needed_version),
+						   fmt::format("Run ALTER EXTENSION {} UPDATE.", extension));
+}
 
 std::string
 field_of(const PGresult *result, int field)
@@ -211,11 +221,10 @@ Connection::Connection(const ConnectionOptions &options)
 
 	if (!found.empty())
 		version_ = found.value().text();
-	else if (options.needs_extension)
-		throw Error(std::string("extension queen is not installed in database \"") + PQdb(get()) + "\"",
-					"Choose another database with -d, or run CREATE EXTENSION queen in this one.");
 	if (found.size() == 2 && !options.is_local)
 		look_at_cluster(options, found[1][0].view());
+	if (options.needs_extension)
+		check_extension();
 
 	/* Other styles abbreviate time zones ambiguously. Poolers keep this setting for each of their clients. */
 	const char *date_style = PQparameterStatus(get(), "DateStyle");
@@ -231,16 +240,25 @@ Connection::look_at_cluster(const ConnectionOptions &options, std::string_view c
 	const Result found =
 		run("SELECT EXISTS (SELECT FROM pg_catalog.pg_foreign_server WHERE srvname = 'queen_cluster'), "
 			"pg_catalog.current_setting('queen.node', true)");
-	const bool has_nodes = found[0][0].boolean();
 	const Cell node = found[0][1];
 
 	cluster_version_ = cluster_version;
-	is_proxy_ = has_nodes && cluster_version != "1.1";
+	is_proxy_ = found[0][0].boolean();
 	spans_cluster_ = is_proxy_ && options.spans_cluster;
-	if (!is_proxy_ && (has_nodes || (!node.is_null() && node.integer() >= 0)))
+	if (!is_proxy_ && !node.is_null() && node.integer() >= 0)
 		only_a_node_.emplace("this server is part of a cluster, and only its own messages are shown and changed",
-							 has_nodes ? "Run ALTER EXTENSION queen_cluster UPDATE, or pass --local."
-									   : "Connect to a proxy, or pass --local.");
+							 "Connect to a proxy, or pass --local.");
+}
+
+void
+Connection::check_extension() const
+{
+	if (version_.empty())
+		throw Error(std::string("extension queen is not installed in database \"") + PQdb(get()) + "\"",
+					"Choose another database with -d, or run CREATE EXTENSION queen in this one.");
+	check_version("queen", version_);
+	if (is_proxy_)
+		check_version("queen_cluster", cluster_version_);
 }
 
 bool
@@ -292,12 +310,6 @@ Connection::throw_error(const Result &result)
 		throw_lost();
 	if (!is_alive() || severity == "FATAL" || severity == "PANIC")
 		throw ConnectionError(std::string("the connection to the server was lost: ") + error.what());
-	/* an undefined function, table or column */
-	if (is_before_1_2() && (error.sqlstate == "42883" || error.sqlstate == "42P01" || error.sqlstate == "42703"))
-	{
-		error.detail = "This needs version 1.2 of the extension, and the database has " + version_ + ".";
-		error.hint = update_hint;
-	}
 	if (spans_cluster_ && error.sqlstate == "42501" && error.detail.empty())
 		error.detail = "This is a proxy: give rights with the functions of queen_cluster, or pass --local.";
 	if (error.sqlstate == "22021" && server_encoding() == "SQL_ASCII")
@@ -478,53 +490,6 @@ Result
 Connection::run(Sql sql)
 {
 	return run(Statement(sql));
-}
-
-const std::string &
-Connection::extension_version() const
-{
-	return version_;
-}
-
-bool
-Connection::is_before_1_2() const
-{
-	return version_ == "1.0" || version_ == "1.1";
-}
-
-bool
-Connection::is_before_1_3() const
-{
-	return is_before_1_2() || version_ == "1.2" || (spans_cluster_ && cluster_version_ == "1.2");
-}
-
-bool
-Connection::is_before_1_4() const
-{
-	return is_before_1_3() || version_ == "1.3" || (spans_cluster_ && cluster_version_ == "1.3");
-}
-
-void
-Connection::require_1_2(const std::string &what) const
-{
-	if (is_before_1_2())
-		throw Error(what + " needs version 1.2 of the extension, and the database has " + version_, update_hint);
-}
-
-void
-Connection::require_1_3(const std::string &what) const
-{
-	if (is_before_1_3())
-		throw Error(what + " needs version 1.3 of the extension",
-					spans_cluster_ ? "Update queen and queen_cluster on all servers." : update_hint);
-}
-
-void
-Connection::require_1_4(const std::string &what) const
-{
-	if (is_before_1_4())
-		throw Error(what + " needs version 1.4 of the extension",
-					spans_cluster_ ? "Update queen and queen_cluster on all servers." : update_hint);
 }
 
 bool

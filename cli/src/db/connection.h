@@ -18,6 +18,9 @@
 namespace queen::cli
 {
 
+/* The oldest version of queen, and on a proxy of queen_cluster, that this program works with. */
+inline constexpr const char *needed_version = "2.0";
+
 /* What is left out comes from libpq's variables, service file and password file. */
 struct ConnectionOptions
 {
@@ -43,7 +46,7 @@ struct ConnectionOptions
 	/* overrides target_session_attrs */
 	bool must_be_writable = false;
 
-	/* if false, the database may lack the extension, and extension_version is then empty */
+	/* if false, the extension may be missing or too old, and the caller may call check_extension */
 	bool needs_extension = true;
 };
 
@@ -59,6 +62,12 @@ class LoginRefused : public ConnectionError
 	using ConnectionError::ConnectionError;
 };
 
+/* An extension is older than needed_version. */
+class UpdateNeeded : public Error
+{
+	using Error::Error;
+};
+
 /* Is this how a proxy says that a node is away, or refuses all calls? */
 bool is_node_failure(const Error &error);
 
@@ -71,7 +80,7 @@ enum class Format
 class Connection
 {
   public:
-	/* Throws ConnectionError, or Error if the database lacks the extension. */
+	/* Throws ConnectionError, or as check_extension does. */
 	explicit Connection(const ConnectionOptions &options);
 	Connection(const Connection &) = delete;
 	Connection &operator=(const Connection &) = delete;
@@ -90,20 +99,10 @@ class Connection
 	/* Pass each row on as it arrives, and keep none. If on_row throws, only a Transaction's end may follow. */
 	Result receive(const std::function<void(const Result &)> &on_row);
 
-	/* The version of the extension, as it was when the connection was made. */
-	const std::string &extension_version() const;
-	bool is_before_1_2() const;
+	/* Throws Error if the database lacked the extension when the connection was made, or UpdateNeeded. */
+	void check_extension() const;
 
-	/* With spans_cluster, also if queen_cluster is that old. */
-	bool is_before_1_3() const;
-	bool is_before_1_4() const;
-
-	/* Throws "WHAT needs version 1.2 …" with the statement that updates. */
-	void require_1_2(const std::string &what) const;
-	void require_1_3(const std::string &what) const;
-	void require_1_4(const std::string &what) const;
-
-	/* Had the database queen_cluster 1.2 or later, and nodes, when the connection was made? Never with is_local. */
+	/* Had the database queen_cluster and nodes when the connection was made? Never with is_local. */
 	bool is_proxy() const;
 
 	/*

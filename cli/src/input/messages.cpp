@@ -164,12 +164,10 @@ Reading::key_of(std::string_view text)
 {
 	text = trimmed(text);
 
-	const std::string_view key = options.has_exact_keys ? text : as_key(text);
+	const std::string_view key = as_key(text);
 
 	if (key.size() != text.size() && !std::exchange(has_shortened_key, true))
-		notes.push_back(
-			fmt::format("keys such as {} are read as {}; say --exact-keys if earlier messages have the first form",
-						excerpt(text), excerpt(key)));
+		notes.push_back(fmt::format("keys such as {} are read as {}", excerpt(text), excerpt(key)));
 	return key;
 }
 

@@ -70,7 +70,6 @@ struct ReadOptions
 	Accepted accepted;
 	std::vector<Field> fields;
 	bool allows_omitted_cells = false; /* in a row that has its line break, and so is not cut off */
-	bool has_exact_keys = false;
 
 	/* Decide from what a slow pipe has brought so far, rather than wait for more. */
 	bool is_in_a_hurry = false;

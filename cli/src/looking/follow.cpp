@@ -72,14 +72,14 @@ LogFollower::call(const Connection &db, Sql function) const
 	if (following_.format == RowFormat::table)
 		statement.sql("to_char(enqueued_at, 'HH24:MI:SS') AS _time, ").append(brief_content(db));
 	else
-		statement.sql("message, payload, headers, enqueued_at, ").append(full_content(db));
+		statement.sql("message, payload, headers, enqueued_at, ").append(full_content());
 	statement.sql(", CASE WHEN headers #>> '{queen_redriven,new_message_id}' = message_id::text "
 				  "THEN headers #>> '{queen_redriven,first_message_id}' END AS _original");
 	return statement.sql(", resume_after AS _after FROM ")
 		.sql(function)
 		.value(following_.queue)
 		.named("partition", following_.selection.partition)
-		.append(following_.selection.content_arguments(db));
+		.append(following_.selection.content_arguments());
 }
 
 Statement
@@ -189,7 +189,7 @@ class JobFollower
 		  printer_(following_.format, {{"type", Show::by_type, Keep::if_used},
 									   {"_arguments", Show::by_type, Keep::always, "arguments"},
 									   {"state", Show::state},
-									   following_.id_column,
+									   {"message_id", Show::id},
 									   {"attempts"},
 									   {"duration"},
 									   {"_why", Show::error, Keep::always, "why"}})
@@ -224,8 +224,7 @@ JobFollower::look(Connection &db) const
 	std::vector<std::string> states;
 
 	for (const std::string_view state : message_states)
-		if (state != "retained" && (state != "waiting" || knows_waiting(db, following_.queue)) &&
-			selection.has_state(state))
+		if (state != "retained" && selection.has_state(state))
 			states.emplace_back(state);
 	return db.run(
 		Statement("SELECT message_id, state, attempts, ordinality = ")
@@ -238,7 +237,7 @@ JobFollower::look(Connection &db) const
 			.named("key", selection.key)
 			.named("error", selection.error)
 			.named("priority", selection.priority)
-			.append(selection.content_arguments(db))
+			.append(selection.content_arguments())
 			.sql(", max_rows => CASE WHEN s IN ('scheduled', 'ready', 'running', 'retrying', 'waiting') THEN ")
 			.value(watched_jobs)
 			.sql(" ELSE ")

@@ -19,7 +19,6 @@ struct Following
 	queries::MessageSelection selection;
 	RowFormat format;
 	int last; /* so many earlier ones come first */
-	Column id_column;
 };
 
 /* Each message once, and those of a partition in their order. */

@@ -26,13 +26,13 @@ constexpr std::int64_t rows_on_terminal = 100;
 constexpr int most_log_page_rows = 25'600;
 
 std::vector<Column>
-message_columns(const Connection &db, bool of_all_queues, bool only_log)
+message_columns(bool of_all_queues, bool only_log)
 {
 	std::vector<Column> columns = {{"type", Show::by_type, Keep::if_used},
 								   {"_arguments", Show::by_type, Keep::always, "arguments"},
 								   {of_all_queues ? "queue" : ""},
 								   {"state", Show::state},
-								   id_column(db),
+								   {"message_id", Show::id},
 								   {"partition", Show::by_type, Keep::if_room},
 								   {"attempts", Show::by_type, Keep::if_room},
 								   {"duration", Show::by_type, Keep::if_room},
@@ -252,7 +252,7 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 	const bool only_log = of_one_log && selection.states == std::vector<std::string>{"retained"};
 	const bool is_native = queue && !every_state && (only_log || !of_one_log);
 	const Shape shape = format == RowFormat::table ? Shape::brief : is_native ? Shape::native : Shape::common;
-	RowPrinter printer(format, message_columns(db, !queue, only_log));
+	RowPrinter printer(format, message_columns(!queue, only_log));
 	Progress progress;
 	bool lacks_right = false;
 
@@ -286,12 +286,6 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 				: ""));
 	if (lacks_right)
 		note("Timers or dead letters of log queues were left out, because they need the admin right.");
-}
-
-Column
-id_column(const Connection &db)
-{
-	return {"message_id", db.is_before_1_3() ? Show::whole : Show::id};
 }
 
 std::vector<Column>

@@ -53,9 +53,6 @@ void print_messages(Connection &db, const Arguments &arguments, const OptionalTe
 std::vector<Column> group_columns();
 std::vector<Column> type_columns(bool with_queue);
 
-/* Older versions cannot find a job by its short id. */
-Column id_column(const Connection &db);
-
 } // namespace queen::cli
 
 #endif

@@ -131,9 +131,7 @@ scrape_metrics(Connection &connection, bool with_causes)
 		{
 			if (error.status != ExitStatus::failed)
 				throw;
-			/* an older version lacks the function, and has no such metrics */
-			if (!connection.is_before_1_4() || error.sqlstate != "42883")
-				scrape.failures.push_back(error);
+			scrape.failures.push_back(error);
 		}
 	}
 	if (scrape.failures.size() == asked)

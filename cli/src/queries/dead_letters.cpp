@@ -18,17 +18,11 @@ struct Filter
 {
 	const char *parameter;
 	Sql argument;
-	Sql condition; /* in version 1.1; the value and a parenthesis follow */
 };
 
 constexpr Filter known_filters[] = {
-	{"cause", "cause", "(cause = "},
-	{"error", "error", "0 < strpos(error, "},
-	{"group", "consumer_group", "(consumer_group = "},
-	{"partition", "partition", "(partition = "},
-	{"key", "key", "(headers ->> 'queen_key' = "},
-	{"since", "since", "(dead_at >= "},
-	{"before", "before", "(dead_at < "},
+	{"cause", "cause"}, {"error", "error"}, {"group", "consumer_group"}, {"partition", "partition"},
+	{"key", "key"},		{"since", "since"}, {"before", "before"},
 };
 
 constexpr std::string_view filters_of_content[] = {"containing", "headers", "matching", "search", "type"};
@@ -56,47 +50,12 @@ DeadSelection::arguments(const Connection &connection) const
 	for (const Filter &filter : known_filters)
 		if (filters.contains(filter.parameter))
 			list.named(filter.argument, filters.at(filter.parameter));
-	return list.append(content_selection(connection, filters).content_arguments(connection));
-}
-
-Statement
-DeadSelection::listed(const Connection &connection, const OptionalText &after, std::int64_t examined) const
-{
-	const MessageSelection content = content_selection(connection, filters);
-	Statement from =
-		Statement("FROM (SELECT *, coalesce(nullif(split_part(error, E'\\n', 1), ''), '(no error)') AS cause, "
-				  "dead_id::text AS resume_after FROM queen.list_dead(")
-			.value(queue)
-			.named("after_id", after)
-			.named("max_rows", examined)
-			.sql(")) d WHERE true");
-
-	for (const Filter &filter : known_filters)
-		if (filters.contains(filter.parameter))
-			from.sql(" AND ").sql(filter.condition).value(filters.at(filter.parameter)).sql(")");
-	if (content.type)
-		connection.require_1_3("selecting by type");
-	if (content.containing)
-		from.sql(" AND message @> ").value(*content.containing);
-	if (content.headers)
-		from.sql(" AND headers @> ").value(*content.headers);
-	if (content.matching)
-		from.sql(" AND message @@ ").value(*content.matching).sql("::jsonpath");
-	return from;
+	return list.append(content_selection(connection, filters).content_arguments());
 }
 
 Statement
 DeadSelection::causes(const Connection &connection, std::int64_t max_rows, std::int64_t max_examined) const
 {
-	if (connection.is_before_1_2())
-		return Statement("SELECT CASE WHEN place <= ")
-			.value(max_rows)
-			.sql(" THEN cause END AS cause, sum(count)::bigint AS count, min(first) AS first_dead_at, "
-				 "max(last) AS last_dead_at, max(dead_id) AS example_dead_id, max(error) AS example_error "
-				 "FROM (SELECT cause, count(*), min(dead_at) AS first, max(dead_at) AS last, max(dead_id) AS dead_id, "
-				 "max(error) AS error, row_number() OVER (ORDER BY count(*) DESC, cause) AS place ")
-			.append(listed(connection))
-			.sql(" GROUP BY cause) c GROUP BY 1 ORDER BY min(place)");
 	return Statement("SELECT cause, count, first_dead_at, last_dead_at, example_dead_id, example_error "
 					 "FROM queen.list_dead_causes(")
 		.append(arguments(connection))
@@ -108,8 +67,6 @@ DeadSelection::causes(const Connection &connection, std::int64_t max_rows, std::
 Statement
 DeadSelection::page(const Connection &connection, const OptionalText &after, std::int64_t max_rows) const
 {
-	if (connection.is_before_1_2())
-		return listed(connection, after, filters.empty() ? max_rows : most_listed_dead).sql(" LIMIT ").value(max_rows);
 	return Statement("FROM queen.search_dead(")
 		.append(arguments(connection))
 		.named("after", after)
@@ -134,7 +91,7 @@ DeadSelection::read(Connection &connection, const std::function<bool(const Resul
 					"::text AS queue, dead_id, message_id, consumer_group, partition, msg_offset, timer_key, priority, attempts, "
 					"enqueued_at, dead_at, cause, error, ")
 				.append(is_brief ? brief_content(connection)
-								 : Statement("message, payload, headers, ").append(full_content(connection)))
+								 : Statement("message, payload, headers, ").append(full_content()))
 				.sql(", resume_after AS _after ")
 				.append(page(connection, after, asked)));
 		std::vector<Row> letters;
@@ -161,7 +118,7 @@ queues_with_dead_letters(Connection &connection)
 		return Statement("SELECT queue, kind FROM ")
 			.sql(queues)
 			.sql(
-				" WHERE EXISTS (SELECT FROM queen.list_dead(queue, max_rows => 1)) ORDER BY dead DESC NULLS LAST, queue");
+				" WHERE EXISTS (SELECT FROM queen.search_dead(queue, max_rows => 1)) ORDER BY dead DESC NULLS LAST, queue");
 	});
 }
 
@@ -180,15 +137,17 @@ dead_letters_by_id(const std::string &queue, const std::vector<std::string> &ids
 
 	for (const std::string &id : ids)
 		(is_dead_id(id) ? dead_ids : message_ids).push_back(id);
-	return Statement("FROM (SELECT d.* FROM (SELECT unnest(")
+	return Statement(
+			   "FROM (SELECT dead_id, partition, consumer_group, msg_offset, message_id, message, payload, headers, "
+			   "attempts, error, enqueued_at, dead_at, timer_key, priority FROM queen.search_dead(")
+		.value(queue)
+		.sql(", dead_ids => ")
 		.array(dead_ids)
-		.sql("::bigint[]) UNION SELECT f.dead_id FROM unnest(")
+		.sql("::bigint[] || ARRAY(SELECT f.dead_id FROM unnest(")
 		.array(message_ids)
 		.sql("::uuid[]) m, queen.find(")
 		.value(queue)
-		.sql(", m) f WHERE f.place = 'dead') wanted (id), queen.list_dead(")
-		.value(queue)
-		.sql(", after_id => greatest(id - 1, 0), max_rows => 1) d WHERE d.dead_id = id ORDER BY id) d");
+		.sql(", m) f WHERE f.place = 'dead'), max_rows => 2147483647) ORDER BY dead_id) d");
 }
 
 } // namespace queen::cli::queries

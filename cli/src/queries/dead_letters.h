@@ -1,7 +1,5 @@
 /*
  * dead_letters.h: selecting, grouping and reading the dead letters of a queue.
- *
- * Version 1.1 has no search. There, a cause is the first line of the error, and a filter sees the oldest 100,000.
  */
 #ifndef QUEEN_CLI_QUERIES_DEAD_LETTERS_H
 #define QUEEN_CLI_QUERIES_DEAD_LETTERS_H
@@ -13,8 +11,6 @@
 namespace queen::cli::queries
 {
 
-inline constexpr std::int64_t most_listed_dead = 100000;
-
 class DeadSelection
 {
   public:
@@ -23,10 +19,6 @@ class DeadSelection
 
 	/* "'queue', cause => …", for queen.search_dead and its relatives. */
 	Statement arguments(const Connection &connection) const;
-
-	/* For version 1.1: "FROM … WHERE …", with the columns of queen.search_dead. */
-	Statement listed(const Connection &connection, const OptionalText &after = {},
-					 std::int64_t examined = most_listed_dead) const;
 
 	/* The columns of queen.list_dead_causes. A null cause stands for the rest, a null count for stopping early. */
 	Statement causes(const Connection &connection, std::int64_t max_rows, std::int64_t max_examined) const;
@@ -45,7 +37,7 @@ class DeadSelection
 	std::map<std::string, std::string> filters;
 };
 
-/* "FROM …", with the columns of queen.list_dead, for ids that are dead_ids or message ids. Each letter is there once. */
+/* "FROM …", for dead_ids or message ids, with each letter once: queen.search_dead without cause and resume_after. */
 Statement dead_letters_by_id(const std::string &queue, const std::vector<std::string> &ids);
 
 bool is_dead_id(const std::string &id);

@@ -241,10 +241,4 @@ way_to_holdup(Connection &db, const FlowJob &job)
 	return search.best;
 }
 
-bool
-hides_steps(const Error &error)
-{
-	return is_out_of_reach(error) || error.sqlstate == "42883" || error.sqlstate == "55000";
-}
-
 } // namespace queen::cli::queries

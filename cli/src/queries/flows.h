@@ -55,9 +55,6 @@ OptionalText current_step(Connection &db, const FlowJob &job);
  */
 std::vector<FlowJob> way_to_holdup(Connection &db, const FlowJob &job);
 
-/* Does the role lack the right to see steps, or a node the function? */
-bool hides_steps(const Error &error);
-
 } // namespace queen::cli::queries
 
 #endif

@@ -12,16 +12,8 @@ namespace queen::cli::queries
 namespace
 {
 
-/* The casts are for queen.follow, which returns json. */
-Sql
-arguments_of(const Connection &db)
-{
-	if (!db.is_before_1_3())
-		return "queen.job_arguments(message::jsonb)";
-	return "CASE WHEN message::jsonb ? 'job_class' AND message -> 'arguments' IS NOT NULL THEN message::jsonb -> 'arguments' "
-		   "WHEN message::jsonb ? 'task' AND message -> 'args' IS NOT NULL "
-		   "THEN (message::jsonb -> 'args') || coalesce(nullif(message::jsonb -> 'kwargs', '{}'), '[]') ELSE message::jsonb END";
-}
+/* The cast is for queen.follow, which returns json. */
+constexpr Sql message_arguments = "queen.job_arguments(message::jsonb)";
 
 Sql
 order_of_types(const std::string &name)
@@ -79,31 +71,20 @@ rows_of_types(const Connection &db, const TypeSelection &selection)
 } // namespace
 
 Statement
-type_of(const Connection &db)
-{
-	if (!db.is_before_1_3())
-		return Statement("queen.job_type(message::jsonb, headers, CASE WHEN payload IS NOT NULL "
-						 "THEN jsonb_build_object('payload', encode(substr(payload, 1, 300), 'base64')) END)");
-	return db.left("coalesce(headers ->> 'queen_type', CASE WHEN message -> 'arguments' IS NOT NULL "
-				   "THEN message ->> 'job_class' WHEN message -> 'args' IS NOT NULL THEN message ->> 'task' END)",
-				   200);
-}
-
-Statement
 brief_content(const Connection &db)
 {
-	return type_of(db)
+	return Statement(job_type)
 		.sql(" AS type, (SELECT CASE WHEN length(a) > 1000 THEN ")
 		.append(db.left("a", 1000))
 		.sql(" || '...' ELSE a END FROM left(coalesce(")
-		.sql(arguments_of(db))
+		.sql(message_arguments)
 		.sql("::text, 'bytes: ' || encode(substr(payload, 1, 1001), 'escape')), 1001) a) AS _arguments");
 }
 
 Statement
-full_content(const Connection &db)
+full_content()
 {
-	return type_of(db).sql(" AS type, nullif(").sql(arguments_of(db)).sql(", message::jsonb) AS arguments");
+	return Statement(job_type).sql(" AS type, nullif(").sql(message_arguments).sql(", message::jsonb) AS arguments");
 }
 
 Result
@@ -121,7 +102,6 @@ job_types(Connection &db, const TypeSelection &selection)
 		query.sql(name).sql(", ");
 	};
 
-	db.require_1_3("listing job types");
 	add_array("completed_by_minute");
 	add_array("failed_by_minute");
 	query.sql("bucket_bounds, ");
@@ -145,7 +125,6 @@ Result
 job_causes(Connection &db, const std::string &queue, const std::string &states, const OptionalText &type,
 		   std::int64_t max_rows, std::int64_t max_examined)
 {
-	db.require_1_3("grouping jobs by cause");
 	return run_with_right(db, "consumer",
 						  Statement("SELECT ")
 							  .value(queue)

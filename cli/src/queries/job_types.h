@@ -18,14 +18,15 @@ inline constexpr const char *any_cause = "(any)";
 /* Where a job can be after a failed attempt: waiting for its retry, given a later time, due, or in its next attempt. */
 inline constexpr const char *retried_states = "retrying, scheduled, ready, running";
 
-/* These three are over the columns message, payload and headers, and work with every version. */
-Statement type_of(const Connection &db);
+/* These three are over the columns message, payload and headers. */
+inline constexpr Sql job_type = "queen.job_type(message::jsonb, headers, CASE WHEN payload IS NOT NULL "
+								"THEN jsonb_build_object('payload', encode(substr(payload, 1, 300), 'base64')) END)";
 
 /* "… AS type, … AS _arguments": the beginning of the arguments in JSON, or of the payload after "bytes: ". */
 Statement brief_content(const Connection &db);
 
 /* "… AS type, … AS arguments", for scripts. The arguments are null where they would repeat the message. */
-Statement full_content(const Connection &db);
+Statement full_content();
 
 struct TypeSelection
 {

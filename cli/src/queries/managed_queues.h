@@ -1,5 +1,5 @@
 /*
- * managed_queues.h: running a query over all queues that the role is an admin of.
+ * managed_queues.h: running a query over all queues that the role is an admin or a reader of.
  */
 #ifndef QUEEN_CLI_QUERIES_MANAGED_QUEUES_H
 #define QUEEN_CLI_QUERIES_MANAGED_QUEUES_H
@@ -15,17 +15,18 @@ over_managed_queues(Connection &connection, const std::function<Statement(Sql)> 
 {
 	try
 	{
-		if (!connection.is_before_1_2())
-			return connection.run(query("(SELECT queue, kind, dead FROM queen.describe_queues()) q"));
+		return connection.run(query("(SELECT queue, kind, dead FROM queen.describe_queues()) q"));
 	}
 	catch (const Error &error)
 	{
 		/* the role consumes from queues that it does not manage */
-		if (error.sqlstate != "42501")
+		if (error.sqlstate != "42501" ||
+			!connection.run(Statement("SELECT queen.has_right('list_timers')")).value().boolean())
 			throw;
 	}
-	/* slower, since it counts partitions */
-	return connection.run(query("(SELECT queue, kind, NULL::bigint AS dead FROM queen.list_queues()) q"));
+	/* slower, since a proxy asks its nodes about each; OFFSET keeps the query's own conditions away from the other queues */
+	return connection.run(query(
+		"(SELECT queue, kind, dead FROM queen.describe_queues() WHERE queen.has_right('list_timers', queue) OFFSET 0) q"));
 }
 
 } // namespace queen::cli::queries

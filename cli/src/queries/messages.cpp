@@ -40,7 +40,7 @@ earliest_push(const std::vector<std::string> &ids)
 }
 
 Statement
-job_arguments(const Connection &db, const Part &part, const MessageSelection &selection)
+job_arguments(const Part &part, const MessageSelection &selection)
 {
 	std::vector<std::string> states = selection.states;
 
@@ -51,13 +51,13 @@ job_arguments(const Connection &db, const Part &part, const MessageSelection &se
 		.named("key", selection.key)
 		.named("error", selection.error)
 		.named("priority", selection.priority)
-		.append(selection.content_arguments(db));
+		.append(selection.content_arguments());
 }
 
 /* A call of the source's function, with the same names for the same things. */
 Statement
-source_of(const Connection &db, const Part &part, const MessageSelection &selection, const OptionalText &after,
-		  int max_rows, int max_examined)
+source_of(const Part &part, const MessageSelection &selection, const OptionalText &after, int max_rows,
+		  int max_examined)
 {
 	Statement source;
 
@@ -65,7 +65,7 @@ source_of(const Connection &db, const Part &part, const MessageSelection &select
 		source
 			.sql("SELECT *, NULL::text AS partition, NULL::bigint AS msg_offset, NULL::text AS consumer_group, "
 				 "NULL::bigint AS dead_id FROM queen.list_jobs(")
-			.append(job_arguments(db, part, selection));
+			.append(job_arguments(part, selection));
 	else
 		source.sql("SELECT ").value(part.queue).sql("::text AS queue, NULL::text AS key, NULL::interval AS duration, ");
 	if (part.source == Source::log_timers)
@@ -92,7 +92,7 @@ source_of(const Connection &db, const Part &part, const MessageSelection &select
 					 : Sql("'dead' AS state, dead_at AS finished_at, error AS last_error FROM queen.search_dead("))
 			.value(part.queue)
 			.named("partition", selection.partition)
-			.append(selection.content_arguments(db));
+			.append(selection.content_arguments());
 	if (part.source == Source::log_dead)
 		source.named("error", selection.error);
 	else
@@ -108,7 +108,7 @@ source_of(const Connection &db, const Part &part, const MessageSelection &select
 
 /* The criteria that the source's function lacks, each after an AND. */
 Statement
-tests_of(const Connection &db, const Part &part, const MessageSelection &selection)
+tests_of(const Part &part, const MessageSelection &selection)
 {
 	Statement tests;
 	const auto test = [&](Sql before, const OptionalText &value, Sql after = "") {
@@ -132,10 +132,10 @@ tests_of(const Connection &db, const Part &part, const MessageSelection &selecti
 		tests.sql(" AND jsonb_path_match(message, ")
 			.value(*selection.matching)
 			.sql(", jsonb_build_object('queen_id', message_id, 'queen_type', ")
-			.append(type_of(db))
+			.sql(job_type)
 			.sql("), true)");
 	if (selection.type)
-		tests.sql(" AND coalesce(").append(type_of(db)).sql(", ").value(no_type).sql(") = ").value(*selection.type);
+		tests.sql(" AND coalesce(").sql(job_type).sql(", ").value(no_type).sql(") = ").value(*selection.type);
 	if (selection.has_short_id())
 		test("message_id::text ILIKE '%' || ", selection.ids[0]);
 	return tests;
@@ -149,12 +149,12 @@ columns_of(const Connection &db, Source source, Shape shape)
 						 "wait_reason, wait_detail, wait_until, created_at, enqueued_at, run_at, started_at, "
 						 "visible_until, finished_at, expires_at, duration, last_error, attempt_history, result, pid, "
 						 "application_name, producer, timer_key, ")
-			.append(full_content(db));
+			.append(full_content());
 	if (shape == Shape::native && source == Source::log)
 		return Statement("queue, partition, msg_offset, message_id, message, payload, headers, enqueued_at, ")
-			.append(full_content(db));
+			.append(full_content());
 	if (shape != Shape::brief)
-		return Statement(common_columns).sql("last_error, message, payload, headers, ").append(full_content(db));
+		return Statement(common_columns).sql("last_error, message, payload, headers, ").append(full_content());
 	/* Python names its exception last */
 	return Statement(common_columns)
 		.append(db.left("last_error", 1000))
@@ -176,7 +176,7 @@ MessagePage
 read_page(Connection &db, const Part &part, const MessageSelection &selection, Shape shape, const OptionalText &after,
 		  int max_rows, int max_examined, Pager *pager)
 {
-	const Statement tests = tests_of(db, part, selection);
+	const Statement tests = tests_of(part, selection);
 	/* one more tells whether this page is the last */
 	const int asked = std::min(std::max(max_rows + 1, tests.parameters().empty() ? 0 : rows_to_test),
 							   pager != nullptr ? pager->rows : INT32_MAX);
@@ -185,7 +185,7 @@ read_page(Connection &db, const Part &part, const MessageSelection &selection, S
 								.sql(", resume_after AS _after, message_id IS NOT NULL")
 								.append(tests)
 								.sql(" AS _wanted FROM (")
-								.append(source_of(db, part, selection, after, asked, max_examined))
+								.append(source_of(part, selection, after, asked, max_examined))
 								.sql(") m");
 	MessagePage page;
 
@@ -267,14 +267,14 @@ Result
 count_messages(Connection &db, const Part &part, const MessageSelection &selection, int limit)
 {
 	if (part.source == Source::jobs && selection.ids.empty() && !selection.since && !selection.before)
-		return db.run(Statement("SELECT * FROM queen.count_jobs(").append(job_arguments(db, part, selection)).sql(")"));
+		return db.run(Statement("SELECT * FROM queen.count_jobs(").append(job_arguments(part, selection)).sql(")"));
 	/* where the limit applies before the tests do, only a complete list gives a count */
 	return db.run(Statement("SELECT state, CASE WHEN count(*) = count(message_id) AND (count(*) < ")
 					  .value(limit)
 					  .sql(") THEN count(*) FILTER (WHERE true")
-					  .append(tests_of(db, part, selection))
+					  .append(tests_of(part, selection))
 					  .sql(") END AS count FROM (")
-					  .append(source_of(db, part, selection, {}, limit, most_examined))
+					  .append(source_of(part, selection, {}, limit, most_examined))
 					  .sql(") m GROUP BY state"));
 }
 
@@ -290,7 +290,6 @@ find_message(Connection &db, const OptionalText &queue, const std::string &id, c
 	const MessageSelection selection = {.ids = {id}, .partition = partition, .oldest_first = true};
 	std::vector<Part> parts;
 
-	db.require_1_2("finding a message");
 	if (!is_uuid(id) && !is_short_id(id))
 		throw UsageError("invalid message id \"" + id + "\"",
 						 "An id is a UUID, as in the column message_id, or its last 8 digits.");
@@ -367,9 +366,8 @@ standings_of(Connection &db, const Row &message)
 		db, "admin",
 		Statement(arguments)
 			.sql(
-				", dead AS MATERIALIZED (SELECT d.* FROM m, queen.find(m.queue, m.id, m.partition) f, "
-				"queen.list_dead(m.queue, after_id => f.dead_id - 1, max_rows => 1) d "
-				"WHERE f.place = 'dead' AND d.dead_id = f.dead_id), "
+				", dead AS MATERIALIZED (SELECT d.* FROM m, queen.search_dead(m.queue, max_rows => 2147483647, dead_ids => "
+				"ARRAY(SELECT dead_id FROM queen.find(m.queue, m.id, m.partition) WHERE place = 'dead')) d), "
 				"blocked AS MATERIALIZED (SELECT b.* FROM m, queen.list_blocked(m.queue, 1000) b "
 				"WHERE b.partition = m.partition AND b.reason = 'retry delay') "
 				"SELECT g.consumer_group, CASE WHEN d.dead_id IS NOT NULL THEN 'dead' "

@@ -16,12 +16,6 @@ namespace queen::cli::queries
 inline constexpr const char *message_states[] = {"scheduled", "ready",	   "running", "retrying", "waiting", "dead",
 												 "completed", "cancelled", "expired", "replaced", "retained"};
 
-/* Do all servers know the state "waiting"? The nodes of a cluster can be asked only about a queue. */
-bool knows_waiting(Connection &db, const OptionalText &queue);
-
-/* A list of states, with "waiting" added if they do. */
-std::string with_waiting(Connection &db, const OptionalText &queue, const std::string &states);
-
 /* What is set must all be met. Most members are the arguments of queen.list_jobs. */
 struct MessageSelection
 {
@@ -49,7 +43,7 @@ struct MessageSelection
 	bool has_state(std::string_view state) const;
 
 	/* ", containing => …", and so on for headers, matching, type, cause and a short id. */
-	Statement content_arguments(const Connection &db) const;
+	Statement content_arguments() const;
 
 	bool has_short_id() const;
 };

@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include "queries/messages.h"
 #include "queries/statistics.h"
 
 namespace queen::cli::queries
@@ -16,28 +15,6 @@ namespace
 
 constexpr std::int64_t all_rows = INT32_MAX;
 
-Result
-describe_old_queues(Connection &db, const OptionalText &queue)
-{
-	Statement statement("SELECT q.queue, q.kind, ");
-
-	if (may_call(db, "stat_queues"))
-		statement
-			.sql("s.paused, s.ready, s.in_flight, s.dead, s.messages, s.oldest_ready_age, q.options, "
-				 "q.created_at, s.collected_at FROM queen.list_queues() q LEFT JOIN (SELECT queue, bool_or(paused) "
-				 "AS paused, sum(ready)::bigint AS ready, sum(in_flight)::bigint AS in_flight, sum(dead)::bigint "
-				 "AS dead, sum(messages)::bigint AS messages, max(oldest_ready_age) AS oldest_ready_age, "
-				 "max(collected_at) AS collected_at FROM queen.pg_stat_queen_queues "
-				 "WHERE tenant = ")
-			.sql(own_tenant)
-			.sql(" GROUP BY 1) s USING (queue)");
-	else
-		statement.sql("q.options, q.created_at, NULL::timestamptz AS collected_at FROM queen.list_queues() q");
-	if (queue)
-		statement.sql(" WHERE q.queue = ").value(*queue);
-	return run_with_right(db, "admin", statement.sql(" ORDER BY 1"));
-}
-
 /* For a row d of collected counts. Only a queue with other jobs than ready ones and those in flight can have any. */
 Statement
 collected_waiting(const Connection &db, bool has_statistics)
@@ -45,9 +22,7 @@ collected_waiting(const Connection &db, bool has_statistics)
 	Statement count(
 		"CASE WHEN d.kind = 'log' THEN NULL::bigint WHEN d.messages <= d.ready + d.in_flight THEN 0 WHEN d.messages > 0 THEN ");
 
-	if (db.is_before_1_3())
-		count.sql("0");
-	else if (has_statistics)
+	if (has_statistics)
 		count.sql("coalesce(((SELECT jsonb_object_agg(queue, waiting) FROM (")
 			.append(select_waiting(db))
 			.sql(") w) ->> d.queue)::bigint, 0)");
@@ -148,9 +123,6 @@ queue_names(Connection &db, const OptionalText &queue)
 Result
 describe_queues(Connection &db, const OptionalText &queue)
 {
-	if (db.is_before_1_2())
-		return describe_old_queues(db, queue);
-
 	const Statement name = Statement().value_or_null(queue);
 	const bool has_statistics = may_call(db, "list_queue_stats", name);
 	const Statement statistics =
@@ -190,15 +162,14 @@ describe_queues(Connection &db, const OptionalText &queue)
 								: Sql(" s (queue text, blocked bigint, partitions bigint, consumers bigint, "
 									  "oldest_ready_age float8, added_rate float8, completed_rate float8, "
 									  "failed_rate float8)"))
-			.sql(" USING (queue), LATERAL (SELECT max(count) FILTER (WHERE state = 'ready') AS ready, "
-				 "max(count) FILTER (WHERE state = 'scheduled') AS scheduled, "
-				 "max(count) FILTER (WHERE state = 'running') AS running, "
-				 "max(count) FILTER (WHERE state = 'retrying') AS retrying, "
-				 "max(count) FILTER (WHERE state = 'waiting') AS waiting, "
-				 "max(count) FILTER (WHERE state = 'dead') AS dead "
-				 "FROM queen.count_jobs(d.queue, ")
-			.value(with_waiting(db, queue, "scheduled, ready, running, retrying, dead"))
-			.sql(") WHERE d.kind = 'work'")
+			.sql(
+				" USING (queue), LATERAL (SELECT max(count) FILTER (WHERE state = 'ready') AS ready, "
+				"max(count) FILTER (WHERE state = 'scheduled') AS scheduled, "
+				"max(count) FILTER (WHERE state = 'running') AS running, "
+				"max(count) FILTER (WHERE state = 'retrying') AS retrying, "
+				"max(count) FILTER (WHERE state = 'waiting') AS waiting, "
+				"max(count) FILTER (WHERE state = 'dead') AS dead "
+				"FROM queen.count_jobs(d.queue, 'scheduled, ready, running, retrying, dead, waiting') WHERE d.kind = 'work'")
 			.sql(db.has_left_out_node ? Sql(" AND false") : Sql("")) /* counting needs all nodes */
 			.sql(queue ? Sql("") : Sql(" AND d.collected_at IS NULL"))
 			.sql(") c ORDER BY d.queue COLLATE \"C\""));

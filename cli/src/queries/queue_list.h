@@ -31,7 +31,7 @@ struct QueueName
 std::vector<QueueName> queue_names(Connection &db, const OptionalText &queue);
 
 /*
- * All queues or one, with their counts, in version 1.1 too. What the role may not see is null. Jobs are counted on the
+ * All queues or one, with their counts. What the role may not see is null. Jobs are counted on the
  * spot if one queue is asked for, or if the collector has not seen the queue; collected_at tells the age of the rest.
  */
 Result describe_queues(Connection &db, const OptionalText &queue);

@@ -33,7 +33,7 @@ constexpr Sql server_facts = R"sql(
 				current_setting('max_worker_processes')::int)) AS used_slots,
 		EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical')
 			OR EXISTS (SELECT pid FROM pg_stat_replication EXCEPT SELECT active_pid FROM pg_replication_slots) AS has_standbys,
-		libraries, ARRAY(SELECT btrim(l, E' \t"') FROM string_to_table(libraries, ',') l WHERE btrim(l, E' \t"') <> '') AS library_list
+		needed, libraries, ARRAY(SELECT btrim(l, E' \t"') FROM string_to_table(libraries, ',') l WHERE btrim(l, E' \t"') <> '') AS library_list
 	FROM configured)sql";
 
 /* Each returns severity, code, message, detail and hint. */
@@ -48,9 +48,9 @@ constexpr Sql readiness_rules[] = {
 	FROM server WHERE available IS NULL AND NOT is_managed)sql",
 
 	R"sql('warning', 'files_outdated', format('The server has the files of queen %s', available),
-		'Before version 1.3, queen keeps two background processes for each database, and reserves about 390 MB.',
+		format('The other commands of this program need version %s.', needed),
 		format('Install the current package postgresql-%s-queen.', major)
-	FROM server WHERE available IN ('1.0', '1.1', '1.2'))sql",
+	FROM server WHERE string_to_array(available, '.')::int[] < string_to_array(needed, '.')::int[])sql",
 
 	R"sql('critical', 'no_worker_slots', 'Too few background worker slots are free',
 		format('max_worker_processes is %s, of which others use %s. queen needs 2, or no timer fires and nothing is cleaned up, and 3 for handlers.',
@@ -73,9 +73,10 @@ constexpr Sql readiness_rules[] = {
 
 	R"sql('critical', 'schema_taken', format('Schema "%s" is in the way', n.nspname),
 		'CREATE EXTENSION would fail, because it holds objects or another role controls it.', 'Rename or drop the schema.'
-	FROM server, pg_namespace n WHERE installed IS NULL AND CASE n.nspname
-		WHEN 'queen_roles' THEN EXISTS (SELECT FROM pg_depend WHERE (refclassid, refobjid, deptype) = (n.tableoid, n.oid, 'n'))
-		WHEN 'queen' THEN EXISTS (
+	FROM server, pg_namespace n WHERE installed IS NULL AND CASE
+		WHEN n.nspname IN ('queen_roles', 'queen_internal')
+			THEN EXISTS (SELECT FROM pg_depend WHERE (refclassid, refobjid, deptype) = (n.tableoid, n.oid, 'n'))
+		WHEN n.nspname = 'queen' THEN EXISTS (
 			SELECT n.nspowner UNION SELECT grantee FROM aclexplode(n.nspacl) WHERE privilege_type = 'CREATE'
 			UNION SELECT s.refobjid FROM pg_depend d JOIN pg_shdepend s USING (classid, objid) JOIN pg_database b ON b.oid = s.dbid
 				WHERE (d.refclassid, d.refobjid, s.deptype, b.datname) = (n.tableoid, n.oid, 'o', current_database())
@@ -95,14 +96,6 @@ constexpr Sql readiness_rules[] = {
 		'A subscriber that lacks them stops for all tables at the first message, and its slot retains WAL.',
 		'Create the extension on each subscriber first, or publish only your own tables or schemas.'
 	FROM pg_publication WHERE puballtables OR oid IN (SELECT pnpubid FROM pg_publication_namespace WHERE pnnspid = to_regnamespace('queen')))sql",
-
-	/* from 1.3 on, queen.list_problems() tells for certain */
-	R"sql('warning', 'filtered_publication', format('Publication "%s" has a row filter or column list for table %s', pubname, prrelid::regclass),
-		'Unless that suits the table''s replica identity, its subscribers miss updates and deletes.',
-		'Publish only inserts, or remove the row filter or column list.'
-	FROM server, pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid
-	WHERE installed IN ('1.0', '1.1', '1.2') AND relnamespace = to_regnamespace('queen') AND (pubupdate OR pubdelete)
-		AND (prqual IS NOT NULL AND relreplident <> 'f' OR prattrs IS NOT NULL))sql",
 
 	R"sql('warning', 'decoded_tables', format('Replication slot "%s" may receive the tables of queen', slot_name),
 		format('Its plugin %s uses no publication, so its reader may get every message, and tables may not shrink.', plugin),
@@ -177,13 +170,14 @@ constexpr Sql readiness_rules[] = {
 		'As a superuser, run CREATE EXTENSION queen' || CASE WHEN pg_is_in_recovery() THEN ' on the primary.' ELSE '.' END
 	FROM server WHERE installed IS NULL)sql",
 
-	R"sql('notice', 'update_needed', format('The extension has version %s, and its files have %s', installed, available), NULL,
-		'Once the server and its standbys run the new library, run ALTER EXTENSION queen UPDATE.'
-	FROM server WHERE string_to_array(installed, '.')::int[] < string_to_array(available, '.')::int[])sql",
+	R"sql('notice', 'update_needed', format('Extension "%s" has version %s, and its files have %s', name, installed_version, default_version), NULL,
+		format('Once the server and its standbys run the new library, run ALTER EXTENSION %s UPDATE.', name)
+	FROM pg_available_extensions WHERE CASE WHEN name IN ('queen', 'queen_cluster')
+		THEN string_to_array(installed_version, '.')::int[] < string_to_array(default_version, '.')::int[] END)sql",
 
 	R"sql('notice', 'owner_dump', format('With queen, role %s can dump the schema, but not all data', datdba::regrole),
 		'The owner of the database may not read the messages of all tenants, so its full pg_dump fails.',
-		format('If it makes backups, run SELECT queen.grant_backup(%L) once version 1.4 or later is installed.', pg_get_userbyid(datdba))
+		format('If it makes backups, run SELECT queen.grant_backup(%L) once the extension is installed.', pg_get_userbyid(datdba))
 	FROM pg_database WHERE datname = current_database() AND NOT pg_has_role(datdba, 'pg_read_all_data', 'USAGE')
 		AND NOT EXISTS (SELECT FROM pg_class WHERE (relnamespace, relname) = (to_regnamespace('queen'), 'queue_grants')
 			AND has_table_privilege(datdba, oid, 'SELECT')))sql",
@@ -236,13 +230,17 @@ readiness(Connection &connection)
 		return connection.run(unsupported_version(major));
 
 	const Transaction transaction(connection, "BEGIN ISOLATION LEVEL READ COMMITTED, READ ONLY");
-	Statement statement("WITH configured (libraries) AS (SELECT ");
+	Statement statement("WITH configured (libraries, needed) AS (SELECT ");
 	std::int64_t step = 0;
 
 	/* a superuser runs this in a database that somebody else owns */
 	connection.run(
 		"SELECT pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true), pg_catalog.set_config('jit', 'off', true)");
-	statement.value_or_null(configured_libraries(connection)).sql("::text), server AS (").sql(server_facts);
+	statement.value_or_null(configured_libraries(connection))
+		.sql("::text, ")
+		.value(needed_version)
+		.sql("::text), server AS (")
+		.sql(server_facts);
 	statement.sql(") SELECT severity, code, message, detail, hint FROM (SELECT ");
 	for (const Sql &rule : readiness_rules)
 	{

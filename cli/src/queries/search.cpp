@@ -275,7 +275,7 @@ searched_values(bool with_type)
 }
 
 std::string
-predicate_for(const Term &term, bool has_variables, std::string_view encoding)
+predicate_for(const Term &term, std::string_view encoding)
 {
 	const bool is_numeric = is_number(term.text) || is_digits(term.text);
 	const bool is_value = is_number(term.text) || term.text == "true" || term.text == "false";
@@ -292,9 +292,9 @@ predicate_for(const Term &term, bool has_variables, std::string_view encoding)
 			tests.push_back(fmt::format("exists({} ? ({}{}))", path, equal, in_string));
 		predicate += fmt::format(" && ({})", fmt::join(tests, " || "));
 	}
-	if (has_variables && !is_numeric)
+	if (!is_numeric)
 		predicate += fmt::format(" || exists($queen_type ? ({}))", in_string);
-	if (has_variables && (is_short_id(term.text) || is_uuid(term.text)))
+	if (is_short_id(term.text) || is_uuid(term.text))
 		predicate += fmt::format(" || exists($queen_id ? ({}))", like(term.text + "$"));
 	return "(" + predicate + ")";
 }
@@ -352,12 +352,12 @@ kind_of_search(std::string_view text)
 }
 
 std::string
-predicate_for_words(std::string_view text, bool has_variables, std::string_view server_encoding)
+predicate_for_words(std::string_view text, std::string_view server_encoding)
 {
 	std::vector<std::string> predicates;
 
 	for (const Term &term : terms_of(text))
-		predicates.push_back(predicate_for(term, has_variables, server_encoding));
+		predicates.push_back(predicate_for(term, server_encoding));
 	/* in the lax mode, each element of an array would be tested twice */
 	return fmt::format("strict {}", fmt::join(predicates, " && "));
 }

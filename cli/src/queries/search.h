@@ -22,8 +22,8 @@ enum class SearchKind
 /* Throws UsageError for a text that would select everything. */
 SearchKind kind_of_search(std::string_view text);
 
-/* With has_variables, it also tests $queen_type and $queen_id. */
-std::string predicate_for_words(std::string_view text, bool has_variables, std::string_view server_encoding);
+/* It also tests $queen_type and $queen_id. */
+std::string predicate_for_words(std::string_view text, std::string_view server_encoding);
 
 /* As @>, for the message or for a framework job's arguments as lists show them. The JSON must be valid. */
 std::string predicate_for_json(std::string_view json);

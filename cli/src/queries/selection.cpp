@@ -38,34 +38,6 @@ set_once(OptionalText &criterion, std::string value, const char *name)
 
 } // namespace
 
-bool
-knows_waiting(Connection &db, const OptionalText &queue)
-{
-	if (db.is_before_1_3() || !db.spans_cluster())
-		return !db.is_before_1_3();
-	try
-	{
-		if (queue)
-			db.run(Statement("SELECT FROM queen.list_jobs(")
-					   .value(*queue)
-					   .sql(", 'waiting', max_rows => 1, max_examined => 1)"));
-		return queue.has_value();
-	}
-	catch (const Error &error)
-	{
-		if (error.status != ExitStatus::failed)
-			throw;
-		/* any other error is left to the caller's own statement */
-		return error.sqlstate != "22023";
-	}
-}
-
-std::string
-with_waiting(Connection &db, const OptionalText &queue, const std::string &states)
-{
-	return knows_waiting(db, queue) ? states + ", waiting" : states;
-}
-
 void
 MessageSelection::add_states(std::string_view list)
 {
@@ -91,8 +63,7 @@ MessageSelection::add_search(const Connection &db, std::string_view text)
 		set_once(containing, std::string(text), "containing");
 	else
 		set_once(matching,
-				 kind == SearchKind::words ? predicate_for_words(text, !db.is_before_1_3(), db.server_encoding())
-										   : std::string(text),
+				 kind == SearchKind::words ? predicate_for_words(text, db.server_encoding()) : std::string(text),
 				 "matching");
 }
 
@@ -109,7 +80,7 @@ MessageSelection::has_state(std::string_view state) const
 }
 
 Statement
-MessageSelection::content_arguments(const Connection &db) const
+MessageSelection::content_arguments() const
 {
 	Statement arguments = Statement().named("containing", containing).named("matching", matching);
 	std::string members;
@@ -126,7 +97,6 @@ MessageSelection::content_arguments(const Connection &db) const
 		append_json_string(members += ", \"queen_id_suffix\": ", ids[0]);
 	if (members.empty())
 		return arguments.named("headers", headers);
-	db.require_1_3(type ? "selecting by type" : cause ? "selecting jobs by cause" : "a short id");
 	arguments.sql(", headers => ");
 	if (headers)
 		arguments.value(*headers).sql("::jsonb || ");

@@ -6,19 +6,13 @@
 namespace queen::cli::queries
 {
 
-bool
-has_stat_problems(Connection &connection)
-{
-	return !connection.is_before_1_4() && !connection.spans_cluster();
-}
-
 Result
 problems(Connection &connection, const OptionalText &queue, std::int64_t max_rows)
 {
 	return connection.run(
-		Statement(has_stat_problems(connection)
-					  ? Sql("SELECT * FROM queen.stat_problems(tenant => ")
-					  : Sql("SELECT *, NULL AS subject, NULL AS message_id FROM queen.list_problems(tenant => "))
+		Statement(connection.spans_cluster()
+					  ? Sql("SELECT *, NULL AS subject, NULL AS message_id FROM queen.list_problems(tenant => ")
+					  : Sql("SELECT * FROM queen.stat_problems(tenant => "))
 			.sql(own_tenant)
 			.named("queue", queue)
 			.named("max_rows", max_rows)
@@ -28,7 +22,7 @@ problems(Connection &connection, const OptionalText &queue, std::int64_t max_row
 Result
 dismissed_problems(Connection &connection, const OptionalText &queue)
 {
-	if (!has_stat_problems(connection))
+	if (connection.spans_cluster())
 		return Result();
 	return connection.run(Statement("SELECT * FROM queen.stat_problems(tenant => ")
 							  .sql(own_tenant)
@@ -39,7 +33,6 @@ dismissed_problems(Connection &connection, const OptionalText &queue)
 Result
 cron_runs(Connection &connection, const std::string &queue, const std::string &key)
 {
-	connection.require_1_4("listing the runs of a cron rule");
 	return connection.run(Statement("SELECT * FROM queen.list_cron_runs(").value(queue).sql(", ").value(key).sql(")"));
 }
 
@@ -79,14 +72,12 @@ waiting_jobs(Connection &connection)
 
 	try
 	{
-		if (!connection.is_before_1_3())
-			for (const Row row : connection.run(select_waiting(connection)))
-				counts[row["queue"].text()] = row["waiting"].integer();
+		for (const Row row : connection.run(select_waiting(connection)))
+			counts[row["queue"].text()] = row["waiting"].integer();
 	}
 	catch (const Error &error)
 	{
-		/* also from a node that awaits its update */
-		if (!error.sqlstate.starts_with("42"))
+		if (error.sqlstate != "42501")
 			throw;
 	}
 	return counts;
@@ -164,14 +155,13 @@ visible_handlers(Connection &connection, const OptionalText &queue)
 {
 	try
 	{
-		return connection.is_before_1_3() ? Result() : handlers(connection, queue);
+		return handlers(connection, queue);
 	}
 	catch (const Error &error)
 	{
-		/* also from a node that awaits its update */
-		if (!error.sqlstate.starts_with("42"))
+		if (error.sqlstate != "42501")
 			throw;
-		return error.sqlstate == "42501" ? std::nullopt : std::optional(Result());
+		return std::nullopt;
 	}
 }
 

@@ -1,7 +1,7 @@
 /*
  * statistics.h: problems, totals and pages of queues, and the parts of one queue, in the session's tenant.
  *
- * All of them need version 1.2, and the right of an admin or pg_monitor. None takes longer with more jobs or partitions.
+ * All of them need the right of an admin or pg_monitor. None takes longer with more jobs or partitions.
  * The results have the columns of the SQL functions, which docs/reference describes.
  */
 #ifndef QUEEN_CLI_QUERIES_STATISTICS_H
@@ -15,11 +15,8 @@ namespace queen::cli::queries
 /* The session's tenant as an expression. Without it, members of pg_monitor get all tenants. */
 inline constexpr Sql own_tenant = "coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid";
 
-/* It needs version 1.4, and a proxy lacks it. */
-bool has_stat_problems(Connection &connection);
-
 /*
- * queen.stat_problems, or else queen.list_problems with a null subject and message_id. Those of the database have a null
+ * queen.stat_problems, or on a proxy queen.list_problems with a null subject and message_id. Those of the database have a null
  * queue, and are included even if a queue is given.
  */
 Result problems(Connection &connection, const OptionalText &queue, std::int64_t max_rows);
@@ -62,10 +59,10 @@ Statement select_workers(Connection &connection, const OptionalText &queue);
 /* The first of those. */
 Result workers_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);
 
-/* As pg_stat_queen_handlers, those in trouble first; of a cluster, a row for each node. Needs version 1.3. */
+/* As pg_stat_queen_handlers, those in trouble first; of a cluster, a row for each node. */
 Result handlers(Connection &connection, const OptionalText &queue);
 
-/* The same beside other workers: no rows before version 1.3, and nothing if the role may not see handlers. */
+/* The same beside other workers: nothing if the role may not see handlers. */
 std::optional<Result> visible_handlers(Connection &connection, const OptionalText &queue);
 
 /* queen.list_blocked */

@@ -53,7 +53,7 @@ array_of(Batch batch, Part part, Oid type)
 	return array;
 }
 
-/* A call for each message, which has every option and works in every version. */
+/* A call for each message, which has every option. */
 Statement
 single_calls(const Destination &to, Batch batch, bool is_json)
 {
@@ -220,23 +220,21 @@ headers_with_type(const Destination &to, std::string_view type)
 }
 
 Statement
-create_statement(const Connection &connection, const Destination &to, Sql schema)
+create_statement(const Destination &to, Sql schema)
 {
 	/* a producer may declare a queue, but not call create_queue */
-	const bool may_declare = !to.needs_creating && !connection.is_before_1_2();
-
 	return Statement("SELECT ")
 		.sql(schema)
-		.sql(may_declare ? Sql(".declare_queue(") : Sql(".create_queue("))
+		.sql(to.needs_creating ? Sql(".create_queue(") : Sql(".declare_queue("))
 		.value(to.queue)
 		.sql(to.is_work ? Sql(", 'work')") : Sql(", 'log')"));
 }
 
 Statement
-send_statement(const Connection &connection, const Destination &to, Batch batch, bool is_json)
+send_statement(const Destination &to, Batch batch, bool is_json)
 {
 	/* push_many has no delays */
-	if (connection.is_before_1_2() || (!to.is_work && (to.delay || to.deliver_at)))
+	if (!to.is_work && (to.delay || to.deliver_at))
 		return single_calls(to, batch, is_json);
 	/* the errors of enqueue_many also name a bad option */
 	if (!to.is_work || (!any_has(batch, &Outgoing::dedup_key) && batch.front().line != trial_line))

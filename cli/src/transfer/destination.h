@@ -48,11 +48,10 @@ OptionalText kind_for_sending(Connection &connection, const std::string &queue);
 /* Those of the destination, and the type unless it is empty. */
 std::string headers_with_type(const Destination &to, std::string_view type);
 
-Statement create_statement(const Connection &connection, const Destination &to, Sql schema);
+Statement create_statement(const Destination &to, Sql schema);
 
 /* Its row has the number of duplicates, which is null if the server does not tell, and the id of a single message. */
-Statement send_statement(const Connection &connection, const Destination &to, std::span<const Outgoing> batch,
-						 bool is_json);
+Statement send_statement(const Destination &to, std::span<const Outgoing> batch, bool is_json);
 
 } // namespace queen::cli
 

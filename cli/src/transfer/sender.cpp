@@ -47,9 +47,9 @@ void
 Sender::create_queue()
 {
 	if (router_ != nullptr)
-		router_->ask_proxy(create_statement(*connection_, to_, "queen_cluster"));
+		router_->ask_proxy(create_statement(to_, "queen_cluster"));
 	else
-		connection_->run(create_statement(*connection_, to_, "queen"));
+		connection_->run(create_statement(to_, "queen"));
 }
 
 void

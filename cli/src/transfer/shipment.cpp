@@ -72,13 +72,13 @@ Shipment::begin()
 {
 	transaction_.emplace(*connection_);
 	if (to_.needs_creating)
-		connection_->run(create_statement(*connection_, to_, "queen"));
+		connection_->run(create_statement(to_, "queen"));
 }
 
 void
 Shipment::send(const Destination &to, std::vector<Outgoing> batch)
 {
-	const Statement statement = send_statement(*connection_, to, batch, is_json_);
+	const Statement statement = send_statement(to, batch, is_json_);
 
 	settle();
 	to_ = to;
@@ -115,7 +115,7 @@ Shipment::attempt(Batch batch)
 	connection_->run("SAVEPOINT part");
 	try
 	{
-		count(connection_->run(send_statement(*connection_, to_, batch, is_json_)), batch.size());
+		count(connection_->run(send_statement(to_, batch, is_json_)), batch.size());
 	}
 	catch (const Error &error)
 	{

@@ -233,8 +233,6 @@ load(Connection &connection, Stream &in, const ImportOptions &options)
 std::string
 export_queue(Connection &connection, const std::string &queue, const std::function<void(std::string_view)> &write)
 {
-	connection.require_1_2("queen export");
-
 	Transaction transaction(connection, "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY");
 	Progress progress;
 	std::string piece;
@@ -265,7 +263,6 @@ export_queue(Connection &connection, const std::string &queue, const std::functi
 std::string
 import_queue(Connection &connection, Stream &in, const ImportOptions &options)
 {
-	connection.require_1_2("queen import");
 	try
 	{
 		return load(connection, in, options);

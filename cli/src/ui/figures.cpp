@@ -23,31 +23,23 @@ is_denied(const Error &error)
 	return error.sqlstate == "42501";
 }
 
-/* source yields queue, kind, paused, ready, in_flight, scheduled, running, retrying, dead, messages, age and collected_at. */
+/* What a consumer may see, in the columns of queen.list_queue_stats. */
 Result
-queues_from(Connection &db, const Statement &source, const queries::QueueSelection &selection)
+described_queues(Connection &db, const queries::QueueSelection &selection)
 {
 	Statement statement(
-		"SELECT *, age AS oldest_ready_age, queue AS resume_after, NULL AS consumers, NULL AS blocked, "
-		"NULL AS partitions, NULL AS consumer_groups, NULL AS added_rate, NULL AS completed_rate, NULL AS failed_rate FROM (");
+		"SELECT *, NULL AS oldest_ready_age, queue AS resume_after, NULL AS consumers, NULL AS blocked, "
+		"NULL AS partitions, NULL AS consumer_groups, NULL AS added_rate, NULL AS completed_rate, NULL AS failed_rate "
+		"FROM queen.describe_queues() WHERE strpos(lower(queue), lower(");
 
-	statement.append(source)
-		.sql(") q WHERE strpos(lower(queue), lower(")
-		.value(selection.search.value_or(""))
-		.sql(")) > 0");
+	statement.value(selection.search.value_or("")).sql(")) > 0");
 	if (selection.queue)
 		statement.sql(" AND queue = ").value(*selection.queue);
 	if (selection.after)
 		statement.sql(" AND queue COLLATE \"C\" > ").value(*selection.after);
-	return db.run(statement.sql(" ORDER BY queue COLLATE \"C\" LIMIT ").value(selection.max_rows));
-}
-
-Result
-described_queues(Connection &db, const queries::QueueSelection &selection)
-{
 	try
 	{
-		return queues_from(db, Statement("SELECT *, NULL AS age FROM queen.describe_queues()"), selection);
+		return db.run(statement.sql(" ORDER BY queue COLLATE \"C\" LIMIT ").value(selection.max_rows));
 	}
 	catch (Error &error)
 	{
@@ -56,36 +48,6 @@ described_queues(Connection &db, const queries::QueueSelection &selection)
 				"Seeing queues needs the reader right (queen.grant_reader), the consumer or admin right, or pg_monitor.";
 		throw;
 	}
-}
-
-/* In version 1.1, pg_monitor has the figures of the last collection, and an admin has the names. */
-Result
-queues_of_1_1(Connection &db, const queries::QueueSelection &selection)
-{
-	try
-	{
-		Statement sums(
-			"SELECT queue, kind, bool_or(paused) AS paused, sum(ready) AS ready, sum(in_flight) AS in_flight, "
-			"NULL AS scheduled, NULL AS running, NULL AS retrying, sum(dead) AS dead, sum(messages) AS messages, "
-			"max(oldest_ready_age) AS age, max(collected_at) AS collected_at "
-			"FROM queen.pg_stat_queen_queues WHERE tenant = ");
-		Result rows = queues_from(db, sums.sql(queries::own_tenant).sql(" GROUP BY queue, kind"), selection);
-
-		if (!rows.empty() ||
-			!db.run("SELECT has_function_privilege('queen.list_queues()', 'EXECUTE')").value().boolean())
-			return rows;
-	}
-	catch (const Error &error)
-	{
-		if (!is_denied(error))
-			throw;
-	}
-	return queues_from(
-		db,
-		Statement(
-			"SELECT queue, kind, NULL AS paused, NULL AS ready, NULL AS in_flight, NULL AS scheduled, NULL AS running, "
-			"NULL AS retrying, NULL AS dead, NULL AS messages, NULL AS age, NULL AS collected_at FROM queen.list_queues()"),
-		selection);
 }
 
 /* What was added to each queue in the whole minutes of the last hour. */
@@ -160,8 +122,6 @@ find_queues(Connection &db, const queries::QueueSelection &selection)
 {
 	try
 	{
-		db.require_1_2("showing all figures");
-
 		Result rows = queries::queue_stats(db, selection);
 
 		/* A role may manage some queues and only consume from others. */
@@ -171,8 +131,6 @@ find_queues(Connection &db, const queries::QueueSelection &selection)
 	}
 	catch (const Error &error)
 	{
-		if (db.is_before_1_2())
-			return {queues_of_1_1(db, selection), error};
 		if (!is_denied(error))
 			throw;
 		return {described_queues(db, selection), error};

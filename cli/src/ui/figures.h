@@ -38,7 +38,7 @@ struct Queues
 	std::optional<Error> handicap;
 };
 
-/* The best that the role and the extension's version allow. */
+/* The best figures that the role may see. */
 Queues find_queues(Connection &db, const queries::QueueSelection &selection);
 
 /* One of those rows, with its links. */

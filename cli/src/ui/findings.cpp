@@ -71,9 +71,7 @@ Data
 dismissal_of(Request &request, const std::string &queue, const std::string &code, const OptionalText &group = {},
 			 const OptionalText &subject = {})
 {
-	return request.db().is_before_1_4()
-			   ? Data()
-			   : request.action("dismiss", {{"queue", queue}, {"code", code}, {"group", group}, {"subject", subject}});
+	return request.action("dismiss", {{"queue", queue}, {"code", code}, {"group", group}, {"subject", subject}});
 }
 
 void
@@ -115,10 +113,6 @@ std::multiset<Url::Parameter>
 add_troubled_types(Data &part, Request &request, const OptionalText &queue)
 {
 	Connection &db = request.db();
-
-	if (db.is_before_1_3())
-		return {};
-
 	const Result types =
 		queries::job_types(db, {.queue = queue, .only_troubled = true, .max_rows = few_troubled_types});
 	std::multiset<Url::Parameter> told;

@@ -209,12 +209,12 @@ add_flow(Data &data, Request &request, const Row &row)
 		}
 		catch (const Error &error)
 		{
-			if (is_waiting || !queries::hides_steps(error))
+			if (is_waiting || !queries::is_out_of_reach(error))
 				throw;
 		}
 	};
 
-	if (!request.db().is_before_1_3() && request.part(data["flow"], fill))
+	if (request.part(data["flow"], fill))
 		request.part(data["holdup"], [&](Data &holdup) { card.fill_holdup(holdup); });
 }
 

@@ -155,7 +155,7 @@ void
 add_periods(Data &part, Request &request, const Period &period)
 {
 	for (const Period &choice : periods)
-		if (&choice == &period || !(request.db().is_before_1_4() ? is_beyond_memory : is_only_in_memory)(choice))
+		if (&choice == &period || !is_only_in_memory(choice))
 			part["periods"].add({{"label", choice.label},
 								 {"url", request.url.with("period", std::string(choice.name))},
 								 {"current", &choice == &period}});
@@ -177,11 +177,8 @@ history_of(Connection &db, const Period &period, const OptionalText &queue, cons
 		call("queen.throughput").named("step", fmt::format("{} minutes", period.step_minutes)).sql(")");
 
 	if (is_beyond_memory(period))
-	{
-		db.require_1_4("a history of more than a day");
 		return db.run(Statement("SELECT * FROM ").append(stored));
-	}
-	if (db.is_before_1_4() || is_only_in_memory(period))
+	if (is_only_in_memory(period))
 		return db.run(Statement("SELECT *, NULL AS wait_mean, NULL AS run_mean, NULL AS run_max FROM ").append(recent));
 
 	/* Memory has the minute under way, and the table has what was before a crash. */

@@ -31,7 +31,7 @@ Result history_of(Connection &db, const Period &period, const OptionalText &queu
  */
 void add_charts(Data &part, const Result &steps, const Period &period, const std::vector<Result> &left_out);
 
-/* Add the charts rate, wait and run of a job type. It needs version 1.4. */
+/* Add the charts rate, wait and run of a job type. */
 void add_type_charts(Data &part, Connection &db, const Period &period, const std::string &queue,
 					 const std::string &type);
 

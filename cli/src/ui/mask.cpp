@@ -273,7 +273,7 @@ Mask::apply(Connection &db, const Result &result) const
 			rewrite_column(result, column, std::bind_front(&Mask::masked_fields, this));
 		else if (name == "headers")
 			rewrite_column(result, column, masked_headers);
-		else if (name.ends_with("cause") || (is_error && (hides_errors_ || db.is_before_1_3())))
+		else if (name.ends_with("cause") || (is_error && hides_errors_))
 			rewrite_column(result, column, [&](std::string_view text) {
 				return is_error || hides_cause(text) ? std::string(exception_of(error_headline(text))) + masked_text
 													 : std::string(text);

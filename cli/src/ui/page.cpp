@@ -30,14 +30,9 @@ ask_for_right(Connection &db, const std::string &right, const OptionalText &queu
 {
 	try
 	{
-		if (!db.is_before_1_3())
-			return db.run(Statement("SELECT queen.has_right(").value(right).named("queue", queue).sql(")"))
-				.value()
-				.boolean();
-		/* older versions tell only by refusing */
-		if (right == "admin" && queue)
-			db.run(Statement("SELECT FROM queen.list_timers(").value(*queue).sql(", max_rows => 1)"));
-		return db.spans_cluster() || queries::may_call(db, right == "admin" ? "pause" : "cancel");
+		return db.run(Statement("SELECT queen.has_right(").value(right).named("queue", queue).sql(")"))
+			.value()
+			.boolean();
 	}
 	catch (const Error &error)
 	{
@@ -125,11 +120,7 @@ Request::db()
 	const std::shared_ptr<Connection> borrowed = session->pool->borrow();
 
 	if (mask.is_on())
-	{
-		/* the causes of version 1.1 have values in them */
-		borrowed->require_1_2("option --mask");
 		borrowed->on_result = std::bind_front(&Mask::apply, &mask, std::ref(*borrowed));
-	}
 	connection_ = borrowed;
 	if (const std::optional<Error> &warning = connection_->only_a_node())
 		warnings.emplace(warning->what(), *warning);
@@ -181,8 +172,7 @@ Request::may(const char *action_name, const OptionalText &queue, bool by_id)
 {
 	if (is_read_only || (mask.is_on() && action_name == std::string_view("correct")))
 		return false;
-	return has_right(db().is_before_1_3() ? right_for_action(action_name) : function_for_action(action_name, by_id),
-					 queue);
+	return has_right(function_for_action(action_name, by_id), queue);
 }
 
 bool

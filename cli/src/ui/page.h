@@ -66,7 +66,7 @@ class Request
 	/* Do the options of queen ui and the role's rights allow the action? Without a queue: on any? */
 	bool may(const char *action_name, const OptionalText &queue, bool by_id = false);
 
-	/* As queen.has_right. Before version 1.3, it knows only producer and admin. */
+	/* As queen.has_right. */
 	bool has_right(const std::string &right, const OptionalText &queue);
 
 	const Url url;

@@ -95,9 +95,7 @@ Pool::give_back(Entry entry)
 {
 	const std::lock_guard lock(mutex_);
 
-	/* who follows the advice to update must see its effect on the next page */
-	if (entry.connection && PQtransactionStatus(entry.connection->get()) == PQTRANS_IDLE &&
-		!entry.connection->is_before_1_2())
+	if (entry.connection && PQtransactionStatus(entry.connection->get()) == PQTRANS_IDLE)
 		idle_.push_back(std::move(entry));
 	borrowed_--;
 	returned_.notify_one();

@@ -22,7 +22,7 @@ class Pool
 	/* It returns with its last reference, which the pool must outlive. Throws like Connection, also if none gets free. */
 	std::shared_ptr<Connection> borrow();
 
-	/* A new connection sees a new version of the extension, and is refused once a password is no longer valid. */
+	/* A new connection is refused once a password is no longer valid. */
 	void close_old_connections();
 
 	/* With what the pages know about its cause. */

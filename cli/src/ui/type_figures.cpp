@@ -130,9 +130,6 @@ add_type_table(Data &part, Connection &db, const queries::TypeSelection &selecti
 Result
 discarded_jobs(Connection &db, const OptionalText &queue)
 {
-	if (db.is_before_1_3())
-		return Result();
-
 	const Statement queues =
 		queue ? Statement("SELECT ").value(*queue).sql("::text")
 			  : Statement(R"(SELECT DISTINCT queue FROM queen.stat_job_types(options => '{"troubled": true}'))")

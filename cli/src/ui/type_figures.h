@@ -1,5 +1,5 @@
 /*
- * type_figures.h: what several pages show of job types, and of the causes of their failures. It needs version 1.3.
+ * type_figures.h: what several pages show of job types, and of the causes of their failures.
  */
 #ifndef QUEEN_CLI_UI_TYPE_FIGURES_H
 #define QUEEN_CLI_UI_TYPE_FIGURES_H
@@ -19,7 +19,7 @@ inline constexpr const char *due_states = "ready,running";
 
 /*
  * The filter that finds the jobs of a row of the statistics. There is none for "other", which is a sum, nor for the jobs
- * without a type: those of a library of version 1.2 are counted there, although the lists know their types.
+ * without a type: a framework's jobs without the header queen_type are counted there, although the lists know their types.
  */
 OptionalText filter_for_type(const std::string &name);
 

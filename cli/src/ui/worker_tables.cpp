@@ -124,7 +124,7 @@ add_worker_tables(Data &part, Request &request, const OptionalText &queue, int m
 {
 	Connection &db = request.db();
 	const int limit = request.text("all") == "workers" ? most_workers : max_rows;
-	const Result processes = db.is_before_1_3() ? Result() : find_processes(db, queue);
+	const Result processes = find_processes(db, queue);
 	const std::optional<Result> handlers = queries::visible_handlers(db, queue);
 	const int handler_count = handlers ? handlers->size() : 0;
 	std::vector<OptionalText> known;

@@ -330,11 +330,11 @@ class EndpointHandler : public Handler
 	Verdict
 	after_response(long status)
 	{
-		const Verdict::Kind kind = status == 410 && !endpoint_->options.retries_gone ? Verdict::gone
-								   : status == 422									 ? Verdict::hopeless
-								   : status == 429									 ? Verdict::limited
-								   : status >= 502 && status <= 504					 ? Verdict::unanswered
-																					 : Verdict::failed;
+		const Verdict::Kind kind = status == 410					? Verdict::gone
+								   : status == 422					? Verdict::hopeless
+								   : status == 429					? Verdict::limited
+								   : status >= 502 && status <= 504 ? Verdict::unanswered
+																	: Verdict::failed;
 
 		return {kind,
 				fmt::format("HTTP status {}{}", status, status < 400 ? " (redirects are not followed)" : quotation()),

@@ -14,7 +14,6 @@ struct EndpointOptions
 	std::string url;
 	std::vector<std::string> headers; /* "Name: value" */
 	OptionalText secrets;			  /* as signing_keys takes them */
-	bool retries_gone;				  /* status 410 */
 	bool wraps = false;				  /* the body has the message and its needs */
 };
 

@@ -65,7 +65,8 @@ Leases::add(Delivery delivery, Clock::time_point sent)
 		delivery.time_limit = *options.timeout;
 	else if (options.posts_to_url && delivery.time_limit.count() == 0)
 		delivery.time_limit = request_time_limit;
-	if (options.keys_by_content.value_or(false))
+	/* A corrected message gets a new key. One from before the update keeps the key that an endpoint may have seen. */
+	if (!delivery.is_before_update || options.derived_keys_before_update)
 		delivery.idempotency_key = uuid_of_digest(delivery.idempotency_key + delivery.body);
 	delivery.wants_result =
 		delivery.is_job() && (options.results == "all" || (options.results == "needed" && delivery.is_needed));

@@ -36,8 +36,6 @@ constexpr std::chrono::minutes wary_time(5);
 constexpr Milliseconds longest_retry_with_leases = 250ms;
 
 constexpr const char *no_answer = "the database does not answer";
-constexpr const char *waits_for_update =
-	"the extension is older than version 1.3; waiting for ALTER EXTENSION queen UPDATE";
 
 /* Rights or settings are wrong, or the extension is gone, and waiting will not fix that. */
 bool
@@ -139,12 +137,7 @@ Loop::collect()
 void
 Loop::end(const Task &task, const char *outcome)
 {
-	Source &source = sources_[task.source];
-
-	source.is_ready |= !task.delivery.is_job();
-	if (std::string_view(outcome) == "dead" && task.verdict.kind == Verdict::failed && !options_.retries &&
-		!std::exchange(source.has_buried, true))
-		burials_.push_back(task.delivery);
+	sources_[task.source].is_ready |= !task.delivery.is_job();
 	count_at_ = {};
 	slots_.finish(task, outcome);
 }
@@ -207,7 +200,6 @@ Loop::use_database()
 		waiter_.park();
 	}
 	report();
-	warn_of_burials();
 	if (is_working)
 		sources_.check_rights();
 	if (failures_ > 0)
@@ -269,14 +261,9 @@ Loop::recover_from(const Error &error)
 void
 Loop::report_trouble(const Error &error)
 {
-	const bool is_outdated = lacks_protocol(error);
-	const std::string text = is_outdated ? waits_for_update : trying_again(error.what());
+	slots_.note_trouble(account, no_answer);
 
-	slots_.note_trouble(account, is_outdated ? waits_for_update : no_answer);
-	if (is_outdated && (options_.until_empty || options_.max_messages != INT64_MAX))
-		return slots_.fail(on_node(server_.node, Error("queen work needs version 1.3 of the extension",
-													   "Run ALTER EXTENSION queen UPDATE in this database.")));
-
+	const std::string text = trying_again(error.what());
 	const bool is_refused = is_fatal(error) || !was_connected_ || (!has_declared_ && refuses_start(error));
 	const bool ends_worker =
 		is_refused && !(server_.node && slots_.is_stopping()) && slots_.refuse(account, on_node(server_.node, error));
@@ -420,7 +407,7 @@ Loop::take_from(size_t index, size_t most)
 	}
 	catch (const Error &error)
 	{
-		if (is_fatal(error) || needs_new_connection(error) || lacks_protocol(error))
+		if (is_fatal(error) || needs_new_connection(error))
 			throw;
 		/* the other queues go on; this one may have a message that cannot be read */
 		sources_.warn_of(index, trying_again(error.what()));
@@ -502,7 +489,7 @@ Loop::start(std::vector<Delivery> deliveries, Clock::time_point sent)
 
 		taken.push_back(&leases_.add(std::move(delivery), sent));
 		taken.back()->source = index;
-		if (protocol_.takes_progress && taken.back()->delivery.is_job())
+		if (taken.back()->delivery.is_job())
 			taken.back()->progress.bell = &account.bell;
 		sources_[index].running++;
 		sources_[index].warning.clear();
@@ -565,16 +552,6 @@ Loop::has_more()
 			return true;
 		}
 	return false;
-}
-
-void
-Loop::warn_of_burials()
-{
-	for (const Delivery &delivery : std::exchange(burials_, {}))
-		if (has_default_retries(*connection_, delivery))
-			server_.warn(fmt::format("a message of queue \"{}\" is dead after the default retries of about 15 seconds; "
-									 "pass --defaults 1.4 or --retries standard to retry for days",
-									 delivery.queue));
 }
 
 } // namespace queen::cli

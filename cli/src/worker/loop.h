@@ -50,7 +50,6 @@ class Loop
 	void start(std::vector<Delivery> deliveries, Clock::time_point sent);
 	void wait_for_more();
 	bool has_more();
-	void warn_of_burials();
 
 	const Server server_;
 	const WorkerOptions &options_;
@@ -60,7 +59,6 @@ class Loop
 	std::shared_ptr<Connection> connection_;
 	OptionalText checked_epoch_;
 	Sources sources_;
-	std::vector<Delivery> burials_; /* the first of their queues, which may deserve a warning */
 
 	std::uint64_t turns_ = 0;
 	bool was_connected_;

@@ -29,12 +29,10 @@ struct WorkerOptions
 	std::optional<Milliseconds> timeout; /* prevails over a queue's time_limit; zero: none */
 	bool posts_to_url;
 	bool passes_needs;
-	std::string results; /* of which jobs: none, needed or all */
-
-	/* Unset, these are as in version 1.3, and the worker warns when that does harm. */
-	std::optional<bool> keys_by_content;
-	OptionalText retries; /* queue, standard or unlimited */
-	std::optional<bool> pauses_keys;
+	std::string results;			 /* of which jobs: none, needed or all */
+	std::string retries;			 /* standard or unlimited */
+	bool derived_keys_before_update; /* an endpoint may then know the derived key of a delivery with is_before_update */
+	std::optional<bool> pauses_keys; /* unset, the worker suggests it when it would help */
 
 	HandlerFactory make_handler;
 

@@ -180,6 +180,7 @@ delivery_of(const JsonParts &fields)
 		.is_json = payload.is_null(),
 		.is_needed = fields["is_needed"].is_true(),
 		.has_steps = fields["has_steps"].is_true(),
+		.is_before_update = field("before_update", "before_update").is_true(),
 		.lease = fields["lease"].text(),
 		.lease_time = Milliseconds(fields["lease_ms"].integer()),
 		.heartbeat_interval = Milliseconds(fields["heartbeat_ms"].integer()),
@@ -337,13 +338,6 @@ reply_of(const Result &result)
 	return reply;
 }
 
-/* A user's trigger may lack a function too. */
-bool
-lacks_protocol(const Error &error)
-{
-	return error.sqlstate == "42883" && std::strstr(error.what(), ".worker_") != nullptr;
-}
-
 WorkerIdentity::WorkerIdentity() : id(random_uuid())
 {
 }
@@ -381,10 +375,9 @@ Protocol::declare(Connection &connection)
 
 	const char *name = PQparameterStatus(connection.get(), "application_name");
 	const std::string declaration = fmt::format(
-		R"({{"name":{},"host":{},"pid":{},"library":"queen work","version":"{}","slots":{},"sources":[{}]{}}})",
+		R"({{"name":{},"host":{},"pid":{},"library":"queen work","version":"{}","slots":{},"sources":[{}],"defaults":{}}})",
 		json_string(name != nullptr ? name : "queen"), json_string(host), getpid(), QUEEN_VERSION, options_.concurrency,
-		sources,
-		options_.retries.value_or("queue") != "queue" ? R"(,"defaults":)" + json_string(*options_.retries) : "");
+		sources, json_string(options_.retries));
 	const std::string options = fmt::format(R"({{"repeat":{},"uptime":{},"on_node":{}}})", has_declared_,
 											(Clock::now() - identity_.started_at) / 1s, node_.has_value());
 	const Result result = run_in_time(connection, Statement("SELECT queen.worker_declare(")
@@ -395,7 +388,6 @@ Protocol::declare(Connection &connection)
 	const JsonParts fields(result.value().view());
 	Reply reply = reply_of(result);
 
-	takes_progress = fields["takes_progress"].is_true();
 	reply.must_declare = !fields["done"].is_true();
 	has_declared_ |= !reply.must_declare;
 	return reply;
@@ -427,7 +419,7 @@ Protocol::report(Connection &connection, const std::vector<Report> &reports)
 
 /*
  * A message may be stored as its sender has written it, and handlers get it as jsonb prints it: on one line, and the same
- * after a redrive.
+ * after a retry of its dead letter.
  */
 std::string
 Protocol::next_take_options(Connection &connection)

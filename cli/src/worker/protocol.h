@@ -14,9 +14,6 @@ inline constexpr std::chrono::seconds statement_limit(30);
 inline constexpr const char *permission_denied = "42501";
 inline constexpr const char *no_such_group = "42704";
 
-/* The extension is not updated yet. */
-bool lacks_protocol(const Error &error);
-
 struct Report
 {
 	enum Kind
@@ -92,7 +89,6 @@ class Protocol
 	}
 
 	std::atomic<Stage> stage = working;
-	bool takes_progress = false; /* version 1.3 refuses the field */
 
   private:
 	std::string source(const std::string &queue, bool of_any_kind) const;

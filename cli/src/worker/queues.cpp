@@ -36,7 +36,13 @@ has_messages(Connection &connection, QueueKind kind, const Statement &queue, con
 	if (kind == QueueKind::log)
 		call.sql("queen.lag(").append(queue).named("consumer_group", group).sql(") WHERE lag > 0)");
 	else
-		call.sql("queen.count_messages(").append(queue).sql(") WHERE ready + in_flight > 0)");
+		/* Only a count misses nothing, and only a list tells a postponed job from a timer. It has the timers last. */
+		call.sql("queen.count_jobs(")
+			.append(queue)
+			.sql(", 'ready, running, retrying') WHERE count > 0) OR EXISTS (SELECT FROM queen.list_jobs(")
+			.append(queue)
+			.sql(", 'ready, running, retrying, scheduled', max_rows => 1) "
+				 "WHERE state <> 'scheduled' OR wait_reason = 'postponed')");
 	try
 	{
 		const auto has_any = [&] { return connection.run(call).value().boolean(); };
@@ -57,30 +63,6 @@ has_messages(Connection &connection, QueueKind kind, const Statement &queue, con
 	{
 		/* it has been dropped */
 		if (error.sqlstate != "42704" && error.sqlstate != "42809")
-			throw;
-		return false;
-	}
-}
-
-bool
-has_default_retries(Connection &connection, const Delivery &delivery)
-{
-	try
-	{
-		return connection
-			.run(Statement("SELECT bool_and(source = 'server' AND (name LIKE 'retry%' OR value::text = ")
-					 .value(delivery.attempt)
-					 .sql(")) FROM queen.list_options(")
-					 .value(delivery.queue)
-					 .named("consumer_group", delivery.is_job() ? std::nullopt : OptionalText(delivery.group))
-					 .sql(") WHERE name LIKE 'retry_delay%' OR name IN ('max_deliveries', 'max_delivery_attempts')"))
-			.value()
-			.boolean();
-	}
-	catch (const Error &error)
-	{
-		/* the queue or the right has gone meanwhile */
-		if (!error.sqlstate.starts_with("42"))
 			throw;
 		return false;
 	}

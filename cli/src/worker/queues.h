@@ -5,7 +5,6 @@
 #define QUEEN_CLI_WORKER_QUEUES_H
 
 #include "db/connection.h"
-#include "worker/task.h"
 
 namespace queen::cli
 {
@@ -20,11 +19,8 @@ enum class QueueKind
 /* It also works on a proxy. */
 QueueKind kind_of_queue(Connection &connection, const std::string &queue);
 
-/* Is anything ready, running or waiting for a retry? It reads the whole queue, which is from routed_queue. */
+/* Is anything ready, running, postponed or waiting for a retry? It reads the whole queue, which is from routed_queue. */
 bool has_messages(Connection &connection, QueueKind kind, const Statement &queue, const std::string &group);
-
-/* Did this last attempt end the server's own retries, of which nobody has chosen any part? */
-bool has_default_retries(Connection &connection, const Delivery &delivery);
 
 } // namespace queen::cli
 

@@ -80,8 +80,7 @@ Sources::subscribe_everywhere(size_t index)
 	}
 	catch (const Error &error)
 	{
-		warn_of(index,
-				failure + (lacks_protocol(error) ? "it needs ALTER EXTENSION queen_cluster UPDATE" : error.what()));
+		warn_of(index, failure + error.what());
 	}
 	source.subscription = server_.cluster->ask_proxy(protocol_.subscription(options_.queues[index]));
 	source.subscribe_at = Clock::now() + 1s;

@@ -22,7 +22,6 @@ struct Source
 	std::string warning;			  /* as last given */
 	std::future<Result> subscription; /* by the proxy */
 	Clock::time_point subscribe_at;
-	bool has_buried = false;
 };
 
 /* They are numbered as WorkerOptions::queues. One thread uses it. */

@@ -34,8 +34,9 @@ struct Delivery
 	bool is_json = false;
 	bool is_needed = false;
 	bool has_steps = false;
-	std::string needs;		 /* JSON: how the jobs that it needs have ended, or null if that is too large */
-	std::string needs_error; /* why they could not be read */
+	bool is_before_update = false; /* it was sent before the extension's update to 2.0 */
+	std::string needs;			   /* JSON: how the jobs that it needs have ended, or null if that is too large */
+	std::string needs_error;	   /* why they could not be read */
 	bool needs_are_denied = false;
 	bool wants_result = false;
 
@@ -136,7 +137,7 @@ class ProgressRelay
 		return true;
 	}
 
-	const Bell *bell = nullptr; /* of the loop, if the server takes the progress */
+	const Bell *bell = nullptr; /* of the loop; null for an event, which has no progress */
 	std::string unsent;			/* heartbeats carry it until one is answered */
 
   private:

@@ -142,11 +142,6 @@ Throttle::judge(Task &task)
 {
 	const Verdict::Kind kind = task.verdict.kind;
 
-	/* status 422 both asks for a correction, and is the usual answer to other content under a known key */
-	if (kind == Verdict::hopeless && options_.posts_to_url && !options_.keys_by_content && task.delivery.is_job() &&
-		!std::exchange(has_warned_of_corrections_, true))
-		log_.warn("a corrected job keeps its idempotency key, so the URL may refuse it again; "
-				  "pass --defaults 1.4 or --idempotency-key content");
 	if (kind == Verdict::completed || kind == Verdict::hopeless)
 		note_answer(task);
 	else if (kind == Verdict::gone || (kind == Verdict::failed && options_.posts_to_url))

@@ -66,7 +66,6 @@ class Throttle
 	std::map<std::string, Suspect> suspects_;
 	std::map<std::string, LimitedKey> limited_;
 	bool has_warned_of_keys_ = false;
-	bool has_warned_of_corrections_ = false;
 	Clock::time_point warn_at_;
 
 	/* Since the last answer. */

@@ -1,4 +1,5 @@
 /** Catches the slips that JavaScript would let pass. Errors show no values, which may be secret. */
+import { inspect } from 'node:util';
 import { isDate, isGeneratorFunction, isMap, isPromise } from 'node:util/types';
 import { isDatabase } from './sql/drivers';
 
@@ -40,6 +41,14 @@ export function checkOptions(
   }
   for (const name of Object.keys(options)) {
     if (!known.includes(name)) complain(`unknown option "${name}"; the options are ${known.join(', ')}`);
+  }
+}
+
+/** Programs that name the defaults of 1.4 get what they ask for. No other version can be chosen. */
+export function checkDefaults(defaults: unknown): void {
+  for (const [name, value] of [['defaults', defaults], ['QUEEN_DEFAULTS', process.env.QUEEN_DEFAULTS || undefined]]) {
+    if ([undefined, null, '1.4', 1.4].includes(value as string)) continue;
+    throw new RangeError(`${name as string} cannot be ${inspect(value)}; it is no longer needed, so remove it`);
   }
 }
 

@@ -41,13 +41,16 @@ export function notInstalled(database?: string, extension = 'queen'): string {
   return `the extension ${extension} is not installed in ${where}; run CREATE EXTENSION ${extension}`;
 }
 
-export function outdated(extension = 'queen'): string {
-  return `pg-queen needs a newer version of the extension ${extension}; run ALTER EXTENSION ${extension} UPDATE`;
-}
+/** @internal */
+export const isOlder = (version: string) => Number.parseInt(version) < 2;
 
-export function awaitsUpdate(extension = 'queen'): string {
-  const more = extension === 'queen' ? '' : ` and ALTER EXTENSION ${extension} UPDATE`;
-  return `the worker needs version 1.3 of the extension, and waits for ALTER EXTENSION queen UPDATE${more}`;
+const updateOf = (extension: string) => `this library needs 2.0; run ALTER EXTENSION ${extension} UPDATE`;
+
+/** @internal A worker waits for the update, unless it runs a burst. */
+export class Outdated extends QueenError {
+  constructor(version: string, extension = 'queen') {
+    super(`extension "${extension}" has version ${version}, but ${updateOf(extension)}`, '55000');
+  }
 }
 
 /** @internal */
@@ -84,8 +87,8 @@ export function translate(error: unknown, right: 'producer' | 'consumer' | 'admi
     case '3F000':
       return new QueenError(notInstalled(undefined, extension), code, error);
     case '42883': // It may also come from the application's own trigger.
-      if (message.includes(`${extension}.worker_`)) return new QueenError(awaitsUpdate(extension), code, error);
-      return new QueenError(message.includes(`${extension}.`) ? outdated(extension) : message, code, error);
+      if (!message.includes(`${extension}.`)) return new QueenError(message, code, error);
+      return new QueenError(`${message}; ${updateOf(extension)}`, code, error);
     case '42501': {
       const needed = message.includes('to declare options') ? ['producer', 'consumer'] : [right];
       const grants = needed.map((name) => `${extension}.grant_${name}('ROLE')`).join(', ');

@@ -27,31 +27,8 @@ export interface WaitOptions {
 }
 
 export interface ChildrenOptions extends WaitOptions {
-  /** The default is the handler's `onChildFailure`. */
+  /** The default is `wait`: the job waits until a dead child is retried. */
   onFailure?: OnFailure;
-}
-
-/** A worker and each handler of jobs take these. `defaults: '1.4'` chooses the values that are described. */
-export interface StepRules {
-  /** A wait inside a step, or a step with the option `transaction`, makes a dead letter at once. */
-  strictSteps?: boolean;
-  /** If the handler goes on after a step has failed, replays throw the same error instead of running that step. */
-  saveFailures?: boolean;
-  /** Attempts and backoff start over with each saved step. */
-  resetAttempts?: boolean;
-  /** A stopping worker gives a job back before its next step. */
-  stopBetweenSteps?: boolean;
-  /** With `any`, a signal of any name wakes a waiting job. */
-  wakeOn?: 'step' | 'any';
-  /** The default of `onFailure` in `job.children`. With `wait`, the job waits until a dead child is retried. */
-  onChildFailure?: OnFailure;
-  /** What `waitForSignal` returns for a signal without a value: true, rather than null. */
-  plainSignal?: true | null;
-}
-
-export interface StepOptions {
-  /** The step is saved in this transaction, and commits with the work. `strictSteps` wants `job.transaction`. */
-  transaction?: Database;
 }
 
 /**

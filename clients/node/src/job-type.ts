@@ -1,4 +1,4 @@
-/** A job's type travels as a header, so it also reaches a server of version 1.2. */
+/** A job's type travels as a header. */
 import { textOf } from './checks';
 import type { MessageHeaders } from './types';
 

@@ -1,11 +1,10 @@
 /* eslint-disable prefer-rest-params -- a rest parameter would show in the types */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { PoolConfig } from 'pg';
-import { checked, kindOf, lastArgument } from './checks';
+import { checkDefaults, checked, kindOf, lastArgument } from './checks';
 import { nodeTransactions } from './cluster/transaction';
 import { checkCodec, peek, peekJob, sendSealed } from './codec';
 import { clientConfig } from './config';
-import { defaultsVersion } from './defaults';
 import { milliseconds, SECOND } from './duration';
 import { encode, toJson, type Encoded } from './encoding';
 import { QueenError } from './errors';
@@ -36,8 +35,9 @@ export function optionsOf(options: QueenOptions, config?: unknown): QueenOptions
   const inherited = Object(config) as QueenOptions;
   const { codec = inherited.codec, defaults = inherited.defaults, duplicates = inherited.duplicates } =
     checked(options, ['codec', 'defaults', 'duplicates']);
+  checkDefaults(defaults);
   if (![undefined, 'job', 'flow'].includes(duplicates)) throw new TypeError("duplicates must be 'job' or 'flow'");
-  return { codec: codec === null ? null : checkCodec(codec), defaults: defaultsVersion(defaults), duplicates };
+  return { codec: codec === null ? null : checkCodec(codec), duplicates };
 }
 
 /** Unlike a message, a signal cannot be bytes. */
@@ -69,7 +69,7 @@ export class Queen<Queues = AnyQueues> {
   /** @internal The calls under way that have a codec. The pool does not know those that still wait for it. */
   private pending?: Set<Promise<unknown>>;
   /** @internal */
-  private readonly options: Omit<QueenOptions, 'codec'>;
+  private readonly duplicates: QueenOptions['duplicates'];
   private ownPool?: OwnPool;
 
   /**
@@ -80,9 +80,9 @@ export class Queen<Queues = AnyQueues> {
   /** @internal */
   constructor(calls: ProducerCalls, options: QueenOptions);
   constructor(database?: Database | string | PoolConfig | ProducerCalls, options: QueenOptions = {}) {
-    const { codec, ...rest } = optionsOf(options, isDatabase(database) ? undefined : database);
+    const { codec, duplicates } = optionsOf(options, isDatabase(database) ? undefined : database);
     this.ownCodec = () => codec;
-    this.options = rest;
+    this.duplicates = duplicates;
     if (database instanceof ProducerCalls) {
       this.begin = () => database;
     } else if (isDatabase(database)) {
@@ -103,7 +103,7 @@ export class Queen<Queues = AnyQueues> {
    */
   using(transaction: Database, options: QueenOptions = {}): Queen<Queues> {
     const begin = callsOn(transaction, 'using()');
-    const inherited = { codec: this.ownCodec(), ...this.options };
+    const inherited = { codec: this.ownCodec(), duplicates: this.duplicates };
     const client = new Queen<Queues>(transaction, optionsOf(options, inherited));
     client.begin = begin;
     return client;
@@ -145,9 +145,8 @@ export class Queen<Queues = AnyQueues> {
     lastArgument(undefined, arguments[1]);
     const own = checkedFlow(jobs);
     if (own.length === 0) return [];
-    const { defaults, duplicates = defaults === '1.4' ? 'flow' : undefined } = this.options;
     return this.sendEncoded(own.map(({ message }) => message),
-      (calls, encoded) => calls.enqueueFlow(encoded, own, duplicates));
+      (calls, encoded) => calls.enqueueFlow(encoded, own, this.duplicates));
   }
 
   /** Appends a message to a partition of a log queue, and returns its id. */

@@ -1,5 +1,4 @@
 import type { ClientBase } from 'pg';
-import type { DefaultsVersion } from './defaults';
 import type { Duration } from './duration';
 
 /** The default map of queue names to message types: any name, and any message. */
@@ -24,11 +23,11 @@ export interface Codec {
 }
 
 export interface QueenOptions {
-  /** `'1.4'` chooses the safer defaults of that version. Without it, `QUEEN_DEFAULTS` decides. */
-  defaults?: DefaultsVersion;
+  /** It has no effect. */
+  defaults?: '1.4';
   /** In a handler, the default is the codec of its worker. Null turns that off. */
   codec?: Codec | null;
-  /** What `enqueueFlow` drops with a duplicate: only that `job`, or with the defaults of 1.4 its whole `flow`. */
+  /** What `enqueueFlow` drops with a duplicate: by default its whole `flow`, or only that `job`. */
   duplicates?: 'job' | 'flow';
 }
 

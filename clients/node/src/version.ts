@@ -1,2 +1,2 @@
 /** As in package.json, which a bundle does not contain. */
-export const VERSION = '1.4.0';
+export const VERSION = '2.0.0';

@@ -4,8 +4,8 @@ const { test } = require('node:test');
 const { JobHold } = require('../dist/worker/hold');
 const { Leases } = require('../dist/worker/leases');
 const {
-  createProxy, createWorker, deliveriesOf, gate, intercept: interceptCalls, isWaiting, queen, range, reaches, rows,
-  sessions, until, value, workQueue,
+  countJobs, createProxy, createWorker, deliveriesOf, gate, intercept: interceptCalls, isWaiting, queen, range, reaches,
+  rows, sessions, until, value, workQueue,
 } = require('./support');
 
 const batches = { batchSize: 500 };
@@ -51,7 +51,7 @@ function lateAnswer() {
   return { take: secondAfter(taken), assist, taken, release };
 }
 
-const left = (queue) => value('SELECT sum(ready + in_flight)::integer FROM queen.count_messages($1)', queue);
+const left = (queue) => countJobs(queue, 'ready, running, retrying');
 
 for (const [whose, ofWorker, ofHandler] of [['worker', 4, 10], ['handler', 10, 4]]) {
   test(`two connections take each job of a backlog once, within the ${whose}'s concurrency`, async (t) => {

@@ -179,7 +179,7 @@ test('a producer needs no other right, and a role without it is told how to get 
   await assert.rejects(assertNotEnqueued(pool, unique('missing')), /queen\.grant_admin/);
 });
 
-test('a database without the extension, or with an old one, gets an error that says what to do', async (t) => {
+test('a database without the extension or one of its functions gets an error that says what to do', async (t) => {
   const database = unique('old');
   await rows(`CREATE DATABASE ${database}`);
   const client = new pg.Client({ database });
@@ -191,9 +191,8 @@ test('a database without the extension, or with an old one, gets an error that s
   const worker = new Worker({ connection: { database } }).work('jobs', () => {});
   await assert.rejects(new Queen(client).enqueue('jobs', 1), /CREATE EXTENSION queen/);
   await assert.rejects(worker.start(), new RegExp(`"${database}"; run CREATE EXTENSION queen`));
-  await client.query("CREATE EXTENSION queen VERSION '1.1'");
-  await assert.rejects(new Queen(client).enqueue('jobs', 1), /ALTER EXTENSION queen UPDATE/);
-  await assert.rejects(worker.start(), /ALTER EXTENSION queen UPDATE/);
+  await client.query('CREATE SCHEMA queen');
+  await assert.rejects(new Queen(client).enqueue('jobs', 1), /needs 2.0; run ALTER EXTENSION queen UPDATE/);
 });
 
 test('errors do not show the password', async () => {

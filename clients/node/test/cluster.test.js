@@ -110,8 +110,7 @@ test('a flow runs on its node, with a step in a transaction, children in a new q
   const [queue, parts, cluster] = [unique(), unique(), createCluster(t)];
   await clusterWorker(t).work(queue, async (job) => {
     if (job.message === 1) return 1;
-    await job.node.transaction((transaction) => (
-      job.step('book', async () => { await record(transaction, job); }, { transaction })));
+    await job.transaction('book', async (client) => { await record(client, job); }, { using: 'node' });
     const [child] = await job.children('all', [{ queue: parts, message: (await job.needs()).first.result }]);
     return [job.node.number, child.result, await job.waitForSignal('go')];
   }, { queueOptions }).start();
@@ -125,9 +124,28 @@ test('a flow runs on its node, with a step in a transaction, children in a new q
   assert.deepEqual([results, await doneOn(node, queue)], [[11, 'yes'], [2]]);
 });
 
+for (const [extension, port] of [['queen_cluster', PROXY], ['queen', ports[0]]]) {
+  test(`a worker waits for the update of ${extension}, and a burst does not`, async (t) => {
+    const setVersion = (version) => column(at(port), `UPDATE pg_extension new SET extversion = $1 FROM pg_extension old
+      WHERE old.oid = new.oid AND new.extname = $2 RETURNING old.extversion`, version, extension);
+    const [queue, [current]] = [unique(), await setVersion('1.4')];
+    t.after(() => setVersion(current));
+    const message = new RegExp(`"${extension}" has version 1.4, .* ALTER EXTENSION ${extension} UPDATE`);
+    const worker = clusterWorker(t).work(queue, (job) => job.node.transaction((tx) => record(tx, job)));
+    await assert.rejects(worker.run({ burst: true }), { code: '55000', message });
+    const started = worker.start();
+    await until(() => message.test(worker.lines.join()));
+    await setVersion(current);
+    await started;
+    await until(async () => (await column(asShop(ports[0]), 'SELECT 1 FROM queen.describe_queues($1)', queue)).length);
+    await addJobs(0, queue);
+    await until(async () => (await doneOn(0, queue)).length);
+  });
+}
+
 test("a step and a handler own transactions on their job's node, and a key finds the job", async (t) => {
   const [steps, plain, cluster] = [unique(), unique(), createCluster(t)];
-  await clusterWorker(t, { defaults: '1.4' })
+  await clusterWorker(t)
     .work(steps, async (job) => {
       await job.transaction('book', async (client) => { await record(client, job); }, { using: 'node' });
       await Promise.race([job.waitForSignal('go'), job.sleep('patience', HOUR)]);
@@ -380,6 +398,8 @@ test('a stopped node fails only its own calls, and gets the declarations when it
     await until(() => seen.includes(3));
   });
   await until(() => cluster.map.refresh().then(() => isUp(cluster, 1)));
+  // A read replaces the proxy's broken connection to the node.
+  await cluster.getJob(queue, '00000000-0000-7000-8000-000000000000');
   await cluster.push(log, 4, { partition: partitions[1] });
   await until(() => seen.length === 5);
   await until(async () => (await column(asShop(ports[1]),
@@ -406,7 +426,7 @@ test('a worker that is stopped while a node is down records its outcomes when th
 test("a worker's cron rule is on one node, until it leaves the code", async (t) => {
   const queue = unique();
   const release = () => clusterWorker(t, { connection: at(PROXY) }).work(queue, () => {});
-  const rules = () => admin('SELECT timer_key FROM queen_cluster.list_crons($1)', queue);
+  const rules = () => admin('SELECT timer_key FROM queen_cluster.list_cron_rules($1)', queue);
   await release().cron(queue, 'yearly', '@yearly', 1).run({ burst: true });
   assert.deepEqual(await rules(), ['yearly']);
   await release().run({ burst: true });

@@ -89,10 +89,10 @@ test('what cannot be decoded is a dead letter at once, harms nothing else, and r
     assert.match(lastError, /^could not decode the message with codec "aes2?": /);
     assert.doesNotMatch(lastError, /hunter2/);
   }
-  await rows('SELECT queen.redrive($1)', queue);
+  await rows("SELECT queen.retry_dead($1, before => 'infinity')", queue);
   await run(undefined);
   assert.match(errors.at(-1).message, /no codec is configured/);
-  await rows('SELECT queen.redrive($1)', queue);
+  await rows("SELECT queen.retry_dead($1, before => 'infinity')", queue);
   await run(other);
   assert.deepEqual(jobs, [1, plain, 'late']);
 });

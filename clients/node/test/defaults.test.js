@@ -3,14 +3,33 @@ const { test } = require('node:test');
 const { Queen, Worker } = require('pg-queen');
 const { pool, reaches, warningsOf, workQueue } = require('./support');
 
-test('an unknown version of the defaults is refused', (t) => {
-  for (const make of [(given) => new Worker(given), (given) => new Queen(given), (given) => new Queen(pool, given)]) {
-    assert.throws(() => make({ defaults: '1.5' }), /defaults must be '1.3' or '1.4', not '1.5'/);
+test('defaults other than those of 1.4 are refused', (t) => {
+  for (const make of [
+    (given) => new Worker(given), (given) => new Worker({ connection: given }), (given) => new Queen(given),
+    (given) => new Queen(pool, given), (given) => new Queen(pool).using(pool, given),
+  ]) {
+    assert.throws(() => make({ defaults: '1.3' }), /defaults cannot be '1.3'; it is no longer needed/);
+    for (const defaults of ['1.4', 1.4]) make({ defaults });
   }
   t.after(() => delete process.env.QUEEN_DEFAULTS);
-  process.env.QUEEN_DEFAULTS = 'latest';
-  assert.throws(() => new Worker(), /QUEEN_DEFAULTS must be/);
-  assert.doesNotThrow(() => new Queen(pool, { defaults: '1.4' }).using(pool));
+  for (const make of [() => new Worker(), () => new Queen(pool)]) {
+    process.env.QUEEN_DEFAULTS = '1.3';
+    assert.throws(make, /QUEEN_DEFAULTS cannot be '1.3'/);
+    process.env.QUEEN_DEFAULTS = '1.4';
+    make();
+  }
+});
+
+test('a removed option of steps is refused', () => {
+  const removed = [
+    'strictSteps', 'saveFailures', 'resetAttempts', 'stopBetweenSteps', 'wakeOn', 'onChildFailure', 'plainSignal',
+  ];
+  for (const name of removed) {
+    const [options, refusal] = [{ [name]: true }, new RegExp(`unknown option "${name}"`)];
+    assert.throws(() => new Worker(options), refusal);
+    assert.throws(() => new Worker().work('q', () => {}, options), refusal);
+    assert.throws(() => new Worker().workBatch('q', () => {}, options), refusal);
+  }
 });
 
 test('a client and a worker take the defaults of 1.4 as their only option', async (t) => {

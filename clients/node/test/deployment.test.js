@@ -74,14 +74,19 @@ test('a worker waits for the update of the extension, while sending works', asyn
   await rows(`CREATE DATABASE ${database}`);
   const client = new Client({ database });
   await client.connect();
-  await client.query("CREATE EXTENSION queen VERSION '1.2'");
+  await client.query('CREATE EXTENSION queen');
+  const current = await value("SELECT extversion FROM pg_extension WHERE extname = 'queen'");
+  const setVersion = (to) => client.query("UPDATE pg_extension SET extversion = $1 WHERE extname = 'queen'", [to]);
+  await setVersion('1.4');
   await new Queen(client).enqueue('jobs', 1);
   const worker = createWorker(t, { connection: { database } }).work('jobs', done.open);
-  await assert.rejects(worker.run({ burst: true }), /ALTER EXTENSION queen UPDATE/);
+  await assert.rejects(worker.run({ burst: true }),
+    { code: '55000', message: /has version 1.4, but this library needs 2.0; run ALTER EXTENSION queen UPDATE/ });
   await worker.start();
   await until(() => worker.loop.failures > 1);
   assert.equal(await health(), '200 503');
-  await client.query('ALTER EXTENSION queen UPDATE');
+  assert.match(await (await fetch(`http://${process.env.QUEEN_HEALTH}/ready`)).text(), /has version 1.4/);
+  await setVersion(current);
   await done;
   assert.equal(await health(), '200 200');
   assert.equal(worker.lines.filter((line) => line.includes('ALTER EXTENSION queen UPDATE')).length, 1);
@@ -91,7 +96,7 @@ test('a worker waits for the update of the extension, while sending works', asyn
 
 test("a cron rule that has left a worker's code is deleted, and other rules stay", async (t) => {
   const [queue, foreign] = [unique(), unique()];
-  const rules = (name) => column('SELECT timer_key FROM queen.list_crons($1) ORDER BY 1', name);
+  const rules = (name) => column('SELECT timer_key FROM queen.list_cron_rules($1) ORDER BY 1', name);
   const release = () => createWorker(t).work(queue, () => {});
   await queen.declareCron(queue, 'declared', '@yearly', 1);
   await release().cron(queue, 'bytes', '@yearly', Buffer.alloc(1)).cron(foreign, 'theirs', '@yearly', null)

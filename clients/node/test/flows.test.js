@@ -76,7 +76,7 @@ test('steps and waits need only the consumer right, use no attempt, and are no f
   await rows('SELECT queen.run_job($1, $2)', queue, id);
   await waitsFor(queue, id, 'signal');
   await queen.signalJob(queue, id, 'approval', { by: 'ada' });
-  assert.deepEqual(await resultOf(queue, id), [null, { by: 'ada' }]);
+  assert.deepEqual(await resultOf(queue, id), [true, { by: 'ada' }]);
   for (const values of seen) assert.deepEqual(values, ['1970-01-01T00:00:00.000Z', undefined, null, {}]);
   assert.deepEqual([charges, errors, worker.lines.slice(1)], [1, [], []]);
 });
@@ -88,7 +88,8 @@ test('many parents add their children once, and see a dead one', async (t) => {
     .work(children, (job) => ++runs && (job.message === 1 ? job.fail('no') : job.message))
     .work(parents, async (job) => {
       assert.deepEqual(await job.children('none', []), []);
-      const ends = await job.children('parts', range(3).map((message) => ({ queue: children, message })));
+      const parts = range(3).map((message) => ({ queue: children, message }));
+      const ends = await job.children('parts', parts, { onFailure: 'run' });
       return job.attempt === 1 ? job.retry(0) : ends.map(({ state, result }) => result ?? state);
     })
     .start();
@@ -110,11 +111,9 @@ test('the results of more children than a page has arrive in order', async (t) =
 test('a step commits with its data, and a wait outlasts the rollback around it', async (t) => {
   const [queue, table] = [await workQueue(), await createTable()];
   await createWorker(t).work(queue, async (job) => {
-    await inTransaction(async (transaction) => {
-      const insert = async () => { await transaction.query(`INSERT INTO ${table} VALUES (${job.attempt})`); };
-      await job.step('book', insert, { transaction });
-      await job.waitForSignal('go');
-    });
+    const insert = async (client) => { await client.query(`INSERT INTO ${table} VALUES (${job.attempt})`); };
+    await job.transaction('book', insert, { using: pool });
+    await inTransaction(() => job.waitForSignal('go'));
     if (job.attempt === 1) job.retry(0);
   }).start();
   const id = await queen.enqueue(queue, 1);
@@ -128,8 +127,8 @@ test("a step that waits for its handler's own transaction fails, and says why", 
   const queue = await workQueue({ max_delivery_attempts: 1 });
   await createWorker(t, { connection: { options: '-c queen.flush_timeout=1s' } })
     .work(queue, (job) => inTransaction(async (transaction) => {
-      await job.step('first', () => 1, { transaction });
-      await job.step('second', () => 2);
+      await job.complete(transaction);
+      await job.step('late', () => 2);
     }))
     .start();
   assert.match((await reaches(queue, await queen.enqueue(queue, 1), 'dead')).lastError, /handler's own transaction/);
@@ -139,10 +138,10 @@ test('the step of a cancelled job rolls back', async (t) => {
   const [queue, table, errors] = [await workQueue(), await createTable(), []];
   const id = await queen.enqueue(queue, 1);
   await createWorker(t, { onError: (error) => errors.push(error) })
-    .work(queue, (job) => inTransaction((transaction) => job.step('book', async () => {
+    .work(queue, (job) => job.transaction('book', async (transaction) => {
       await transaction.query(`INSERT INTO ${table} VALUES (1)`);
       await queen.cancelJob(queue, id);
-    }, { transaction })))
+    }, { using: pool }))
     .run({ burst: true });
   await reaches(queue, id, 'cancelled');
   assert.deepEqual([await column(`TABLE ${table}`), errors], [[], []]);
@@ -212,16 +211,20 @@ test('a burst runs a flow to its end', async (t) => {
   assert.deepEqual(seen, range(10));
 });
 
-test('slips are refused before the work is done', () => runOne(async (job) => {
-  await assert.rejects(job.step('a', () => new Map()), /cannot be stored/);
-  await job.step('a', () => 1);
-  await assert.rejects(job.step('a', assert.fail), /is repeated/);
-  await assert.rejects(job.step(assert.fail), /needs a name/);
-  await assert.rejects(job.step('b', assert.fail, { transaction: undefined }), /needs a client or transaction/);
-  await assert.rejects(job.step('b', assert.fail, pool), /\{ transaction \}/);
-  await assert.rejects(job.sleep('b'), /not a duration/);
-  await assert.rejects(job.waitForSignal('b', '1 day'), /must be an object/);
-}));
+test('slips are refused before the work is done, even if the handler catches that', async () => {
+  for (const [slip, message] of [
+    [(job) => job.step('a', () => new Map()), /cannot be stored/],
+    [(job) => job.step('a', () => 1).then(() => job.step('a', assert.fail)), /is repeated/],
+    [(job) => job.step(assert.fail), /needs a name/],
+    [(job) => job.step('b', assert.fail, { transaction: undefined }), /use job.transaction/],
+    [(job) => job.step('b', assert.fail, pool), /use job.transaction/],
+    [(job) => job.transaction('b', assert.fail, pool), /\{ using \}/],
+    [(job) => job.sleep('b'), /not a duration/],
+    [(job) => job.waitForSignal('b', '1 day'), /must be an object/],
+  ]) {
+    assert.match((await runOne((job) => slip(job).catch(() => {}), { throwErrors: false })).error, message);
+  }
+});
 
 test('a BigInt or an infinity from a step or a needed job becomes text', async () => {
   const { result } = await runOne(async (job) => (job.message
@@ -231,7 +234,8 @@ test('a BigInt or an infinity from a step or a needed job becomes text', async (
 });
 
 test('a needed job is not completed without its result', async () => {
-  const { result } = await runOne((job) => (job.message ? job.children('all', [{ message: 0 }]) : new Map()));
+  const { result } = await runOne((job) => (
+    job.message ? job.children('all', [{ message: 0 }], { onFailure: 'run' }) : new Map()));
   assert.equal(result[0].state, 'dead');
 });
 

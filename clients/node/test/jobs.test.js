@@ -43,7 +43,7 @@ test('a job that keeps failing is a dead letter with its error, and keeps its id
   assert.match(lastError, /^MailError: no \\u0000 [^]*\n {4}at .*jobs\.test\.js[^]*\nCaused by: RangeError: why/);
   assert.doesNotMatch(lastError, /hunter2/);
   assert.match(worker.lines.join(), /\\u001b\[2J\n {4}forged/);
-  await rows('SELECT queen.redrive($1)', queue);
+  await rows("SELECT queen.retry_dead($1, before => 'infinity')", queue);
   await until(() => keys.length === 3);
   assert.deepEqual(keys, [id, id, id]);
 });

@@ -7,7 +7,7 @@ const {
 } = require('./support');
 
 const drained = (queue, group) => until(async () => await lag(queue, group) === 0);
-const deadLetters = async (queue) => (await rows('SELECT message, error FROM queen.list_dead($1)', queue))
+const deadLetters = async (queue) => (await rows('SELECT message, error FROM queen.search_dead($1)', queue))
   .map(({ message, error }) => [message, error.split('\n')[0]]);
 
 test('a handler sees its message, and each group sees all', async (t) => {
@@ -116,7 +116,7 @@ test('a message that does not parse is a dead letter, and keeps its idempotency 
   await drained(queue);
   assert.deepEqual(await deadLetters(queue), [['two', 'TypeError: message.toFixed is not a function']]);
   isStrict = false;
-  await rows('SELECT queen.redrive($1)', queue);
+  await rows("SELECT queen.retry_dead($1, before => 'infinity')", queue);
   await drained(queue);
   assert.deepEqual(keys, [ids[0], ids[2], ids[1]]);
 });

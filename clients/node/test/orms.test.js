@@ -147,12 +147,15 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
     const [queue, own] = [await workQueue(), new Queen(database)];
     const [id] = await transaction((tx) => own.using(tx).enqueueFlow([{ queue, message: 1 }]));
     await rolledBack(transaction, (tx) => own.using(tx).signalJob(queue, id, 'go'));
-    await createWorker(t).work(queue, (job) => transaction(async (tx) => {
-      const saved = await job.step('book', () => job.attempt, { transaction: tx });
+    await createWorker(t).work(queue, async (job) => {
       if (job.attempt < 3) job.retry(0);
-      if (job.attempt === 1) throw new Error('roll back');
-      return saved;
-    })).start();
+      return job.transaction('book', () => job.attempt, {
+        using: (work) => transaction(async (tx) => {
+          await work(tx);
+          if (job.attempt === 1) throw new Error('roll back');
+        }),
+      });
+    }).start();
     // A longer wait would keep the pool's only connection from the handler.
     await reaches(queue, id, 'completed');
     assert.equal((await own.waitJob(queue, id, { timeout: '1 hour' })).result, 2);
@@ -232,7 +235,7 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
       await library.savepoint(tx, async (inner) => { await insert(inner, '(2)'); });
       await rolledBack((work) => library.savepoint(tx, work), (inner) => insert(inner, '(3)'));
     };
-    await createWorker(t, { defaults: '1.4' }).work(queue, async (job) => {
+    await createWorker(t).work(queue, async (job) => {
       await job.transaction('ship', async (tx) => { await insert(tx, '(1), (1)'); }, { using })
         .catch(() => job.transaction('refund', refund, { using }));
     }).start();
@@ -243,7 +246,7 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
   test(`${name}: the helpers for tests replay a job with transactions`, needs(module), async (t) => {
     const library = await open(t);
     const queue = unique();
-    const worker = new Worker({ defaults: '1.4' }).work(queue, async (job) => {
+    const worker = new Worker().work(queue, async (job) => {
       await job.transaction('create', async (tx) => { await library.run(tx, `CREATE TABLE ${queue} ()`); },
         { using: sourceOf(library) });
       await job.sleep('nap', 0);

@@ -99,7 +99,7 @@ test('a handler that blocks the event loop for longer than its lease uses up its
     block(1100);
     await aborted(signal);
   }).start();
-  await until(() => value('SELECT count(*) = 1 FROM queen.list_dead($1)', queue));
+  await until(() => value('SELECT count(*) = 1 FROM queen.search_dead($1)', queue));
 });
 
 test('a connection that hangs is replaced when a lease is in danger', async (t) => {

@@ -6,7 +6,7 @@ const {
   aborted, column, createWorker, gate, inTransaction, lag, logQueue, queen, range, rows, unique, until,
 } = require('./support');
 
-const dead = (queue) => column('SELECT message FROM queen.list_dead($1) ORDER BY 1', queue);
+const dead = (queue) => column('SELECT message FROM queen.search_dead($1) ORDER BY 1', queue);
 const numbers = (batch) => batch.map(({ message }) => message);
 const byPartition = (all, partitions) => range(partitions).map((p) => all.filter((n) => n % partitions === p));
 const without = (count, ...missing) => range(count).filter((n) => !missing.includes(n));

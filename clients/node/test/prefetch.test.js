@@ -7,12 +7,12 @@ const { Worker } = require('pg-queen');
 const { JobHold } = require('../dist/worker/hold');
 const { Prefetch } = require('../dist/worker/prefetch');
 const {
-  column, createProxy, createRole, createWorker, expire, gate, intercept, logQueue, queen, range, reaches, rows, until,
-  value, workQueue,
+  column, countJobs, createProxy, createRole, createWorker, expire, gate, intercept, logQueue, queen, range, reaches,
+  rows, until, value, workQueue,
 } = require('./support');
 
-const inFlight = (queue) => value('SELECT sum(in_flight)::integer FROM queen.count_messages($1)', queue);
-const left = (queue) => value('SELECT sum(ready + in_flight)::integer FROM queen.count_messages($1)', queue);
+const inFlight = (queue) => countJobs(queue, 'running, retrying');
+const left = (queue) => countJobs(queue, 'ready, running, retrying');
 const drained = (queue) => until(async () => await left(queue) === 0);
 const misplaced = (numbers) => numbers.filter((n, place) => n !== place);
 

@@ -5,14 +5,12 @@ const { Worker } = require('pg-queen');
 const { runJobs, withRollback } = require('pg-queen/testing');
 const { createWorker, gate, intercept, pool, queen, reaches, unique, until, value, workQueue } = require('./support');
 
-/** The reports that workers send. `edit` may change the result of a declaration. */
-function watchReports(t, edit = (result) => result) {
+/** The reports that workers send. */
+function watchReports(t) {
   const reports = [];
-  intercept(t, async (send, { call, values }) => {
+  intercept(t, (send, { values }) => {
     reports.push(...JSON.parse(/\[\{"id".*\}\]/.exec(values)?.[0] ?? '[]'));
-    const answer = await send();
-    if (call === 'declare') answer.rows[0].result = edit(answer.rows[0].result);
-    return answer;
+    return send();
   });
   return reports;
 }
@@ -124,10 +122,4 @@ test('the run of a prefetched job starts with its handler', async (t) => {
   const { second, firstEnd } = await runBehindAnother(t, reports);
   assert.ok(second.startedAt >= firstEnd, `${second.startedAt.toISOString()} is before ${firstEnd.toISOString()}`);
   assert.deepEqual(reports.filter((report) => report.started === false && 'ran_us' in report), []);
-});
-
-test('a server of version 1.3 gets neither progress nor run time', async (t) => {
-  const reports = watchReports(t, (result) => result.replace('takes_progress', 'something_else'));
-  await runBehindAnother(t, reports);
-  assert.deepEqual(reports.filter((report) => 'progress' in report || 'ran_us' in report), []);
 });

@@ -7,7 +7,7 @@ const { column, createWorker, intercept, logQueue, queen, range, value } = requi
 // One more than the standard retries allow.
 const ATTEMPTS = 1001;
 
-const dead = (queue) => column('SELECT message FROM queen.list_dead($1)', queue);
+const dead = (queue) => column('SELECT message FROM queen.search_dead($1)', queue);
 
 for (const choice of [{ retries: 'unlimited' }, { queueOptions: { max_deliveries: 'unlimited' } }]) {
   test(`a partition outwaits the standard retries with ${JSON.stringify(choice)}`, async (t) => {
@@ -33,7 +33,7 @@ test('only a consumer that asks declares unlimited retries', async (t) => {
     if (call === 'declare') declarations.push(values);
     return send();
   });
-  await createWorker(t, { defaults: '1.4' })
+  await createWorker(t)
     .consume(queue, () => {}, { group: 'plain' })
     .consume(queue, () => {}, { group: 'standard', retries: 'standard' })
     .consumeBatch(queue, () => {}, { group: 'waiting', retries: 'unlimited' })
@@ -53,14 +53,6 @@ test("a queue's limit that prevails is logged", async (t) => {
   const worker = createWorker(t).consume(await logQueue({ max_deliveries: 3 }), () => {}, { retries: 'unlimited' });
   await worker.run({ burst: true });
   assert.match(worker.lines.join(), /gives up on a message after 3 deliveries/);
-});
-
-test('an older server is named as the cause', async (t) => {
-  // Today's server refuses the field there, in the words that 1.3 has for a source.
-  intercept(t, (send, { call }) => (call === 'declare'
-    ? value('SELECT queen.worker_declare(NULL, $1)', { cron: { defaults: 1 } }) : send()));
-  const worker = createWorker(t).consume(await logQueue(), () => {}, { retries: 'unlimited' });
-  await assert.rejects(worker.start(), { code: '22023', message: /retries: 'unlimited' needs queen 1.4/ });
 });
 
 test('of retries that share a batch, only the culprit uses an attempt', async (t) => {

@@ -1,4 +1,4 @@
-// What the obvious code gets of steps with the defaults of 1.4, and the warnings that it gets without them.
+// What the obvious code gets of steps.
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { setImmediate: nextTurn } = require('node:timers/promises');
@@ -10,7 +10,6 @@ const {
   warningsOf, workQueue,
 } = require('./support');
 
-const defaults = '1.4';
 const using = { using: pool };
 const mirror = { name: 'mirror', encode: async (data) => data.reverse(), decode: (data) => data.reverse() };
 
@@ -28,7 +27,7 @@ async function start(t, handler, { queueOptions, worker: workerOptions, ...optio
   const queue = await workQueue(queueOptions);
   await rows(`CREATE TABLE ${queue} (effect text)`);
   const id = await queen.enqueue(queue, 1, { dedupKey: 'order-17' });
-  const worker = createWorker(t, { defaults, ...workerOptions }).work(queue, handler, options);
+  const worker = createWorker(t, workerOptions).work(queue, handler, options);
   await worker.start();
   const ends = async (state) => {
     const job = await queen.waitJob(queue, id, { timeout: '1 hour' });
@@ -41,7 +40,7 @@ async function start(t, handler, { queueOptions, worker: workerOptions, ...optio
 const write = (client, job, effect) => client.query(`INSERT INTO ${job.queue} VALUES ($1)`, [effect]);
 
 /** A job for the helpers for tests. `run` returns its last report, if it has run. */
-const simulate = (handler, scenario, options = { defaults }) => withRollback(pool, async (tx) => {
+const simulate = (handler, scenario, options = {}) => withRollback(pool, async (tx) => {
   const [queue, client, lines] = [unique(), queen.using(tx, { codec: options.codec }), []];
   const id = await client.enqueue(queue, 1, { dedupKey: 'order-17' });
   const worker = new Worker({ ...options, logger: { warn: (line) => lines.push(line) } }).work(queue, handler);
@@ -143,7 +142,7 @@ for (const [title, handler] of Object.entries(misplaced)) {
   test(`${title} makes a dead letter at once`, async (t) => {
     const { queue, id, ends, effects } = await start(t, handler);
     const { attempts, lastError } = await ends('dead');
-    assert.match(lastError, /is inside .*; (move it out|use job.transaction)/);
+    assert.match(lastError, /is inside .*; move it out|could undo it; use job.transaction/);
     assert.deepEqual([attempts, await effects(), await queen.listSteps(queue, id)], [1, [], []]);
   });
 }
@@ -151,8 +150,7 @@ for (const [title, handler] of Object.entries(misplaced)) {
 test('a refusal costs the other jobs of a batch only an attempt', () => withRollback(pool, async (tx) => {
   const queue = unique();
   await queen.using(tx).enqueueMany(queue, [1, 2]);
-  const worker = new Worker()
-    .workBatch(queue, ([job]) => misplaced['a wait inside a step'](job), { strictSteps: true });
+  const worker = new Worker().workBatch(queue, ([job]) => misplaced['a wait inside a step'](job));
   const reports = await runJobs(tx, worker, { throwErrors: false });
   assert.deepEqual(reports.map(({ outcome }) => outcome), ['dead', 'failed']);
 }));
@@ -185,11 +183,11 @@ test("a log's handler commits its writes with its acknowledgement", async (t) =>
   assert.deepEqual(await column(`TABLE ${queue}`), ['0', '1', '2', '3']);
 });
 
-test("a step in its handler's transaction makes a dead letter, even without the defaults", async (t) => {
+test("a step in its handler's transaction makes a dead letter", async (t) => {
   const { ends, effects } = await start(t, async (job, client) => {
     await write(client, job, 'credit');
     await swallowed(job.step('mail', assert.fail));
-  }, { transaction: pool, worker: { defaults: '1.3' } });
+  }, { transaction: pool });
   assert.match((await ends('dead')).lastError, /use job.transaction/);
   assert.deepEqual(await effects(), []);
 });
@@ -199,7 +197,6 @@ test('what cannot open a transaction is refused, and so is a wrong value', () =>
     assert.throws(() => new Worker().work('q', fail, { transaction }), /needs a pool or an ORM/);
   }
   assert.throws(() => new Worker().workBatch('q', fail, { transaction: pool }), /unknown option/);
-  assert.throws(() => new Worker({ wakeOn: 'all' }), /wakeOn must be 'step' or 'any'/);
   assert.throws(() => new Queen(pool, { duplicates: true }), /duplicates must be/);
 });
 
@@ -213,7 +210,7 @@ test('a loop that catches its wait lets the event loop turn, and is given up', (
   }, async ({ run }) => {
     assert.equal((await run()).outcome, 'waiting');
     assert.ok(turnedAt < 10 && rounds < 2000, `${turnedAt}, ${rounds}`);
-  }, {});
+  });
 });
 
 test('a job that completes without coming back to its wait is reported', async () => {
@@ -247,7 +244,7 @@ test('a caught failure is replayed with its class and fields', () => {
       ['Error', 'no blue ones', 'E_STOCK', 'blue', 7, undefined]);
     assert.deepEqual([text, tries], ['a string', 3]);
     assert.doesNotMatch(JSON.stringify(await queen.using(tx).listSteps(queue, id)), /blue/);
-  }, { defaults, codec: mirror });
+  }, { codec: mirror });
 });
 
 /** What a replay catches in the place of each of these. */
@@ -303,7 +300,7 @@ test('a step that the codec cannot open is not compensated', () => {
     await run();
     codec.decode = (data) => (data.length > 1 ? fail() : data);
     assert.deepEqual([(await run({ scheduled: true, throwErrors: false })).outcome, ran], ['failed', []]);
-  }, { defaults, codec });
+  }, { codec });
 });
 
 test('a step beside a refused one is saved', () => {
@@ -329,20 +326,6 @@ test('steps that the handler does not await are not dropped after a failure', ()
   return simulate((job) => {
     job.step('ship', fail).catch(() => job.step('refund', () => ran.push('refund')));
   }, async ({ run }) => assert.deepEqual([(await run()).outcome, ran], ['completed', ['refund']]));
-});
-
-test("a failure is saved within the handler's own transaction, which locks the job", async (t) => {
-  let tries = 0;
-  const { ends } = await start(t, async (job) => {
-    await inTransaction(async (transaction) => {
-      await job.step('charge', () => {}, { transaction });
-      await swallowed(job.step('ship', () => ++tries && fail(), { transaction }));
-      await job.step('refund', () => {}, { transaction });
-    });
-    await job.sleep('nap', 0);
-    return tries;
-  }, { strictSteps: false });
-  assert.equal((await ends('completed')).result, 1);
 });
 
 test('the tries of a step are all saved if the handler goes on, and none if the last one escapes', () => {
@@ -432,7 +415,7 @@ test('each branch goes on when its own wait ends', () => {
     assert.deepEqual([(await run({ scheduled: true })).outcome, ran], ['waiting', ['ship', 'remind']]);
     await signal('paid', 5);
     assert.deepEqual((await run()).result, [5, 1, 2]);
-  }, { plainSignal: true });
+  });
 });
 
 test('a step that outlasts the wait beside it lets its branch go on', () => {
@@ -460,7 +443,7 @@ for (const winner of ['approval', 'patience']) {
       await signal(winner === 'approval' ? 'patience' : 'approval', 'late');
       await signal('end');
       assert.deepEqual([(await run()).outcome, [...seen]], ['completed', [winner === 'approval' ? 'yes' : undefined]]);
-    }, { defaults, codec: mirror });
+    }, { codec: mirror });
   });
 }
 
@@ -484,20 +467,18 @@ test('a job completes while the loser of its race is open', () => simulate(
     assert.equal((await run()).result, true);
   }));
 
-for (const options of [{ defaults }, {}]) {
-  test(`no step passes a wait whose await was forgotten, with defaults ${options.defaults ?? '1.3'}`, () => {
-    const done = [];
-    return simulate(async (job) => {
-      await job.step('welcome', () => { done.push('welcome'); });
-      job.sleep('trial', '14 days');
-      await job.step('note', () => {});
-      await job.step('bill', () => { done.push('bill'); });
-    }, async ({ run }) => {
-      assert.deepEqual([(await run()).outcome, done], ['waiting', ['welcome']]);
-      assert.deepEqual([(await run({ scheduled: true })).outcome, done], ['completed', ['welcome', 'bill']]);
-    }, options);
+test('no step passes a wait whose await was forgotten', () => {
+  const done = [];
+  return simulate(async (job) => {
+    await job.step('welcome', () => { done.push('welcome'); });
+    job.sleep('trial', '14 days');
+    await job.step('note', () => {});
+    await job.step('bill', () => { done.push('bill'); });
+  }, async ({ run }) => {
+    assert.deepEqual([(await run()).outcome, done], ['waiting', ['welcome']]);
+    assert.deepEqual([(await run({ scheduled: true })).outcome, done], ['completed', ['welcome', 'bill']]);
   });
-}
+});
 
 test('a job waits again for a name, and gets signals by its key, or that were kept', () => simulate(async (job) => {
   const answers = [];
@@ -522,12 +503,14 @@ test('a renamed signal wakes the job', () => {
   });
 });
 
-test('a duplicate flow adds nothing', async () => {
-  const [queue, client] = [await workQueue(), new Queen(pool, { defaults })];
+test('a duplicate flow adds nothing, unless the client drops only the job', async () => {
+  const queue = await workQueue();
   const flow = [{ queue, name: 'part', message: 1 }, { queue, needs: ['part'], message: 2, dedupKey: 'k' }];
-  const [, id] = await client.enqueueFlow(flow);
-  assert.deepEqual(await inTransaction((tx) => client.using(tx).enqueueFlow(flow)), ['', id]);
-  assert.equal(await value('SELECT count(*)::integer FROM queen.list_jobs($1)', queue), 2);
+  const count = () => value('SELECT count(*)::integer FROM queen.list_jobs($1)', queue);
+  const [, id] = await queen.enqueueFlow(flow);
+  assert.deepEqual([await queen.enqueueFlow(flow), await count()], [['', id], 2]);
+  const [part, last] = await inTransaction((tx) => new Queen(pool, { duplicates: 'job' }).using(tx).enqueueFlow(flow));
+  assert.deepEqual([part.length, last, await count()], [id.length, id, 3]);
 });
 
 test('a retried child lets its parent finish', async (t) => {
@@ -571,47 +554,4 @@ test("the helpers for tests run a step's transaction as a savepoint", (t) => {
     await run();
     assert.deepEqual((await tx.query(`TABLE ${queue}`)).rows, [{ effect: 'kept' }]);
   });
-});
-
-test('without the defaults, each trap gets one warning, unless its option is chosen', async (t) => {
-  const warnings = warningsOf(t);
-  const chosen = {
-    strictSteps: false, saveFailures: false, resetAttempts: false, stopBetweenSteps: false, onChildFailure: 'run',
-    plainSignal: null,
-  };
-  const fallIntoTraps = async (options, duplicates) => {
-    const [begun, stopping] = [gate(), gate()];
-    const { queue, worker } = await start(t, async (job) => {
-      if (job.message !== 1) return job.fail();
-      await queen.signalJob(job.queue, job.id, 'go');
-      await job.waitForSignal('go');
-      await swallowed(job.step('ship', fail));
-      await job.step('pay', () => job.sleep('settle', 0));
-      await job.children('parts', [{ message: 2 }]);
-      await job.step(`part ${job.attempt}`, () => {});
-      if (job.attempt < 3) return job.retry(0);
-      begun.open();
-      return stopping.then(() => job.step('late', () => {}));
-    }, { ...options, worker: { defaults: '1.3' } });
-    await begun;
-    await Promise.all([worker.stop(), stopping.open()]);
-    const flow = [{ queue, name: 'part', message: 1 }, { queue, needs: ['part'], message: 2, dedupKey: 'k' }];
-    for (let i = 0; i < 3; i++) await new Queen(pool, { defaults: '1.3', duplicates }).enqueueFlow(flow);
-    return warnings.map((text) => /pass defaults: '1.4', or (\w+)/.exec(text)?.[1]).sort();
-  };
-  assert.deepEqual(await fallIntoTraps(chosen, 'job'), []);
-  assert.deepEqual(await fallIntoTraps({}), [...Object.keys(chosen), 'duplicates'].sort());
-});
-
-test('on an older extension, steps are looked up, and the defaults are refused before any work', async (t) => {
-  let runs = 0;
-  const handler = (job) => Promise.all([job.step('a', () => ++runs), job.sleep('b', 0), job.sleep('c', 0)]);
-  const onOldServer = (check) => async ({ tx, run }) => {
-    const query = tx.query.bind(tx);
-    const { mock } = t.mock.method(tx, 'query',
-      (statement) => query({ ...statement, text: statement.text.replace('queen.load_steps', 'queen.missing') }));
-    await check(run()).finally(() => mock.restore());
-  };
-  await simulate(handler, onOldServer((run) => assert.rejects(run, /needs a newer version/)));
-  await simulate(handler, onOldServer(async (run) => assert.deepEqual((await run).result, [1, null, null])), {});
 });

@@ -57,6 +57,8 @@ const reaches = (queue, id, state) => until(async () => {
   return job.state === state && job;
 });
 
+const countJobs = (queue, states) => value('SELECT sum(count)::integer FROM queen.count_jobs($1, $2)', queue, states);
+
 const lag = async (queue, group = 'default') =>
   Number(await value('SELECT coalesce(sum(lag), 0) FROM queen.lag($1, $2)', queue, group));
 
@@ -190,7 +192,7 @@ function needs(name) {
 }
 
 module.exports = {
-  aborted, block, changeRights, column, createProxy, createRole, createWorker, deliveriesOf, expire, gate,
+  aborted, block, changeRights, column, countJobs, createProxy, createRole, createWorker, deliveriesOf, expire, gate,
   inTransaction, intercept, isWaiting, lag, logQueue, needs, pool, queen, range, reaches, rows, sessions, shown, unique,
   until, value, warningsOf, workQueue,
 };

@@ -98,6 +98,8 @@ export async function flow(queen: Queen<Queues>) {
     end.result.toFixed();
     // @ts-expect-error the message of another queue
     await job.children('mails', [{ queue: 'mail', message: { total: 1 } }]);
+    // @ts-expect-error a step that commits with its writes is job.transaction
+    await job.step('book', () => 1, { transaction: queen });
     // @ts-expect-error the wait may time out
     (await job.waitForSignal<string>('go')).toUpperCase();
   });

@@ -59,7 +59,7 @@ class Queue:
         return self.column("SELECT message FROM queen.list_jobs(%s, %s, max_rows => 10000)", state)
 
     def dead(self):
-        return self.conn.execute("SELECT message, error FROM queen.list_dead(%s)", [self.name]).fetchall()
+        return self.conn.execute("SELECT message, error FROM queen.search_dead(%s)", [self.name]).fetchall()
 
     def lag(self, group="default"):
         return sum(self.column("SELECT lag FROM queen.lag(%s, %s)", group))

@@ -61,19 +61,20 @@ def test_fail_records_its_cause_even_with_a_nul(db, q, jobs, drain):
     assert q.dead()[0][1].startswith("OSError: a\\x00b\\udcff\n")
 
 
-def test_the_idempotency_key_survives_a_redrive(db, q, jobs, drain):
+@pytest.mark.parametrize("is_log", [False, True])
+def test_the_idempotency_key_survives_the_retry_of_a_dead_letter(db, q, jobs, drain, is_log):
     seen = []
 
-    @jobs.work(q.name)
-    def handle(job):
-        seen.append((job.id, job.idempotency_key))
+    @(jobs.consume if is_log else jobs.work)(q.name)
+    def handle(delivery):
+        seen.append((delivery.id, delivery.idempotency_key))
         raise Fail()
 
-    job_id = pg_queen.enqueue(db, q.name, 1)
+    sent_id = (pg_queen.push if is_log else pg_queen.enqueue)(db, q.name, 1)
     drain()
-    q.column("SELECT queen.redrive(%s)")
+    q.column("SELECT queen.retry_dead(%s, before => 'infinity')")
     drain()
-    assert [key for _, key in seen] == [job_id, job_id] and seen[1][0] != job_id
+    assert [key for _, key in seen] == [sent_id, sent_id] and (seen[1][0] != sent_id) == is_log
 
 
 def test_an_undecodable_job_is_dead_and_its_batch_goes_on(db, q, jobs, drain):
@@ -305,7 +306,7 @@ def test_completing_in_the_transaction_makes_the_effect_happen_once(db, q, table
         with psycopg.connect() as conn:
             conn.execute(f"INSERT INTO {table} VALUES (%s)", [job.attempt])
             if job.attempt == 1:
-                db.execute("SELECT queen.reject(%s, %s)", [job.id, job.receipt])  # as if the lease had run out
+                db.execute("SELECT queen.retry(%s, %s)", [job.id, job.receipt])  # as if the lease had run out
             job.complete(conn, "result")
         raise OSError("after the commit")
 

@@ -143,12 +143,15 @@ def test_a_missing_or_old_extension_is_explained(db, q, jobs, drain):
     jobs.work(q.name)(print)
     db.execute(f"CREATE DATABASE {q.name}")
     with psycopg.connect(dbname=q.name, autocommit=True) as conn:
-        for error, advice in ((pg_queen.NotInstalled, "CREATE EXTENSION"), (pg_queen.Outdated, "queen UPDATE")):
-            with pytest.raises(error, match=advice):
-                pg_queen.enqueue(conn, q.name, 1)
-            with pytest.raises(error, match=advice):
-                drain(f"dbname={q.name}")
-            conn.execute("CREATE EXTENSION IF NOT EXISTS queen VERSION '1.1'")
+        for call in lambda: pg_queen.enqueue(conn, q.name, 1), lambda: drain(f"dbname={q.name}"):
+            with pytest.raises(pg_queen.NotInstalled, match="CREATE EXTENSION"):
+                call()
+        conn.execute("CREATE EXTENSION queen; UPDATE pg_extension SET extversion = '1.4' WHERE extname = 'queen'")
+        with pytest.raises(pg_queen.Outdated, match="has version 1.4, but this library needs 2.0: run ALTER EXTENSION"):
+            drain(f"dbname={q.name}")
+        conn.execute("ALTER FUNCTION queen.enqueue_array RENAME TO missing")
+        with pytest.raises(pg_queen.Outdated, match="ALTER EXTENSION queen UPDATE"):
+            pg_queen.enqueue(conn, q.name, 1)
     db.execute(f"DROP DATABASE {q.name} WITH (FORCE)")
 
 

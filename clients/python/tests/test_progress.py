@@ -11,7 +11,6 @@ from support import Reports, until
 
 import pg_queen
 from pg_queen._worker.gauges import Gauge, Rounds
-from pg_queen._worker.protocol import Session
 from pg_queen.testing import make_job, run_jobs
 
 
@@ -126,14 +125,6 @@ def test_progress_does_nothing_in_run_jobs(db, q, jobs):
 @pytest.mark.parametrize("header", ["text", None, [1], {}, {"at": "now"}, {"at": 10**400}, {"at": 1, "done": "all"}])
 def test_a_header_that_is_no_progress_reads_as_none(db, q, shown, header):
     assert shown(pg_queen.enqueue(db, q.name, 1, headers={"queen_progress": header})) is None
-
-
-def test_an_older_server_gets_neither_field(db, q, jobs, drain, statements, monkeypatch):
-    monkeypatch.setattr(Session, "takes_progress", property(lambda _: False, lambda *_: None), raising=False)
-    jobs.work(q.name)(lambda job: job.progress(1) or time.sleep(0.2))
-    pg_queen.enqueue_many(db, q.name, [1, 2])
-    drain(concurrency=1, prefetch=5)
-    assert not q.messages() and not [it for it in statements if '"progress"' in it or "ran_us" in it]
 
 
 def test_a_job_that_starts_at_once_sends_no_run_time(db, q, jobs, drain, statements, monkeypatch):

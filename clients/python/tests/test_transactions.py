@@ -14,11 +14,6 @@ from pg_queen import enqueue, get_job, list_steps, signal_job
 from pg_queen.testing import run_jobs
 
 
-@pytest.fixture
-def jobs():
-    return pg_queen.App(defaults="1.4")
-
-
 @pytest.fixture(autouse=True)
 def history(q):
     q.create(keep_finished="1 day", retry_delay="1 hour", visibility_timeout="1 hour")
@@ -96,7 +91,7 @@ def test_a_session_can_begin_commit_and_roll_back(db, q, jobs, drain, table):
 
 @pytest.mark.parametrize("kind", ["psycopg", "session"])
 def test_a_commit_on_the_connection_of_a_step_is_deferred(db, q, drain, jobs, table, kind):
-    @jobs.work(q.name, strict_steps=False)
+    @jobs.work(q.name)
     def handler(job):
         with closing(CONNECTIONS[kind]()) as conn:
             job.step("charge", lambda: write(conn, table) and conn.commit(), conn)
@@ -183,7 +178,7 @@ def test_the_handler_of_a_log_has_a_transaction(db, other, jobs, drain, table, i
 
 
 def test_a_job_that_is_one_transaction_has_no_steps(db, q, jobs, drain, table):
-    @jobs.work(q.name, transaction=psycopg.connect, strict_steps=False)
+    @jobs.work(q.name, transaction=psycopg.connect)
     def handler(job, conn):
         write(conn, table)
         with suppress(Exception):
@@ -294,20 +289,6 @@ def test_a_branch_sees_the_connection_of_its_handler(db, q, jobs, drain, table):
     job_id = enqueue(db, q.name, 1)
     drain()
     assert "uncommitted" in get_job(db, q.name, job_id).last_error
-
-
-def test_without_the_defaults_uncommitted_writes_give_a_warning(db, q, table):
-    app = pg_queen.App(defaults="1.3")
-
-    @app.work(q.name)
-    def handler(job):
-        with psycopg.connect() as conn:
-            job.step("charge", lambda: write(conn, table).rowcount)
-
-    job_id = enqueue(db, q.name, 1)
-    with pytest.warns(RuntimeWarning, match="uncommitted.*strict_steps"):
-        run_jobs(db, app)
-    assert get_job(db, q.name, job_id).state == "completed"
 
 
 def test_reads_locks_commits_and_the_transaction_of_a_test_raise_no_alarm(db, q, jobs, table):
@@ -482,20 +463,6 @@ def test_a_step_in_the_transaction_of_another_is_refused(db, q, jobs, drain, tab
     drain()
     job = get_job(db, q.name, job_id)
     assert job.state == "dead" and "transaction of step 'outer'" in job.last_error
-
-
-def test_without_the_defaults_a_transaction_that_is_open_already_gets_no_query(db, q):
-    app = pg_queen.App(defaults="1.3")
-
-    @app.work(q.name)
-    def handler(job):
-        with db.transaction():
-            job.step("a", int)
-            db.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
-
-    job_id = enqueue(db, q.name, 1)
-    pg_queen.Worker(app, burst=True).run()
-    assert get_job(db, q.name, job_id).state == "completed"
 
 
 @pytest.mark.parametrize("source", ["function", "psycopg2", "sessionmaker"])

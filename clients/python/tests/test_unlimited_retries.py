@@ -30,7 +30,7 @@ def test_a_partition_outwaits_the_standard_retries(db, q, jobs, drain, caplog, c
 
 
 def test_only_a_consumer_that_asks_declares_unlimited_retries(q):
-    app = pg_queen.App(defaults="1.4")
+    app = pg_queen.App()
     app.consume(q.name, group="plain")(print)
     app.consume(q.name, group="standard", retries="standard")(print)
     app.consume_batch(q.name, group="waiting", retries="unlimited")(print)
@@ -49,15 +49,6 @@ def test_a_queues_limit_that_prevails_is_logged(q, jobs, drain, caplog):
     jobs.consume(q.name, retries="unlimited")(print)
     drain()
     assert "gives up on a message after 3 deliveries" in caplog.text
-
-
-def test_an_older_server_is_named_as_the_cause(q, jobs, drain, monkeypatch):
-    # Today's server refuses the field there, in the words that 1.3 has for a source.
-    declaration_of = worker.declaration_of
-    monkeypatch.setattr(worker, "declaration_of", lambda *args: declaration_of(*args) | {"cron": {"defaults": 1}})
-    jobs.consume(q.name, retries="unlimited")(print)
-    with pytest.raises(pg_queen.Error, match='retries="unlimited" needs queen 1.4'):
-        drain()
 
 
 def test_of_retries_that_share_a_take_only_the_culprit_uses_an_attempt(db, q, jobs, drain):

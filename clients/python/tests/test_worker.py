@@ -179,7 +179,7 @@ def test_a_worker_deletes_the_cron_rules_that_its_app_no_longer_has(db, q, jobs,
     for app in (earlier, neighbour):
         pg_queen.Worker(app, burst=True).run()
     drain()
-    assert q.column("SELECT timer_key FROM queen.list_crons(%s)") == ["kept", "of an admin", "of another app"]
+    assert q.column("SELECT timer_key FROM queen.list_cron_rules(%s)") == ["kept", "of an admin", "of another app"]
     assert q.column("SELECT payload FROM queen.list_jobs(%s) WHERE timer_key = 'kept'") == [b"\0\xff"]
 
 

@@ -226,6 +226,6 @@ class BatchTest < QueenTest
   end
 
   def dead
-    sql("SELECT message::int FROM queen.list_dead('orders') ORDER BY 1").flatten
+    sql("SELECT message::int FROM queen.search_dead('orders') ORDER BY 1").flatten
   end
 end

@@ -24,7 +24,7 @@ class ConsumerTest < QueenTest
     %w[a bad b].each { |text| Queen.push("orders", text) }
     work_off(["orders"])
     assert_equal %w[a b], notes
-    assert_match "Queen::Fail: hopeless", value("SELECT error FROM queen.list_dead('orders')")
+    assert_match "Queen::Fail: hopeless", value("SELECT error FROM queen.search_dead('orders')")
   end
 
   test "a postponed message holds up only its partition, even after its worker has stopped" do
@@ -69,7 +69,7 @@ class ConsumerTest < QueenTest
     script(ScriptConsumer) { |_| sleep }
     Queen.push("orders", "a")
     work_off(["orders"])
-    assert_match "Queen::TimeLimitExceeded", value("SELECT error FROM queen.list_dead('orders')")
+    assert_match "Queen::TimeLimitExceeded", value("SELECT error FROM queen.search_dead('orders')")
   ensure
     ScriptConsumer.consumes("orders", group: "billing")
   end
@@ -124,7 +124,7 @@ class ConsumerTest < QueenTest
     Queen.push("orders", "a")
     work_off(["orders"], concurrency: 1)
     assert_equal [1, 2], all_seen
-    assert_match "not extended in time", value("SELECT error FROM queen.list_dead('orders')")
+    assert_match "not extended in time", value("SELECT error FROM queen.search_dead('orders')")
   end
 
   test "a consumer whose lease is lost is interrupted" do

@@ -83,7 +83,6 @@ class ContinuationTest < QueenTest
   end
 
   test "a continuation keeps its progress when it stops between queen's steps" do
-    Queen.config.defaults = "1.4"
     script do
       step(:first) { Note.create!(text: "first") }
       step(:second) do

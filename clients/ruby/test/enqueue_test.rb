@@ -139,17 +139,15 @@ class EnqueueTest < QueenTest
     assert_equal 1, jobs.size
   end
 
-  test "a missing or old extension is named with its remedy" do
+  test "a missing extension or function is named with its remedy" do
     connected_with(database: "postgres") do
       assert_match "CREATE EXTENSION queen", assert_raises(Queen::SetupError) { NoteJob.perform_later("x") }.message
       assert_match "CREATE EXTENSION queen", assert_raises(Queen::SetupError) { work_off }.message
     end
-    connected_with do
-      Note.transaction do
-        sql("UPDATE pg_extension SET extversion = '1.1' WHERE extname = 'queen'")
-        assert_match "ALTER EXTENSION", assert_raises(Queen::SetupError) { NoteJob.perform_later("x") }.message
-        raise ActiveRecord::Rollback
-      end
+    Note.transaction do
+      sql("ALTER FUNCTION queen.enqueue_many RENAME TO missing")
+      assert_match "ALTER EXTENSION", assert_raises(Queen::SetupError) { NoteJob.perform_later("x") }.message
+      raise ActiveRecord::Rollback
     end
   end
 end

@@ -69,7 +69,7 @@ class EnvelopeTest < QueenTest
     sql("SELECT queen.retry_dead('default', before => 'infinity')")
     work_off(%w[default orders], batch_size: 10)
     assert_equal [%w[plain encoded], [nil, "\xFF".b, { "queen_codec" => 1, "json" => "" }]], [notes, all_seen]
-    dead = sql("SELECT to_json(d)::text FROM queen.list_dead('orders') d").flatten
+    dead = sql("SELECT to_json(d)::text FROM queen.search_dead('orders') d").flatten
     assert_equal bad.size, dead.grep(/could not decode the message/).grep_v(/secret/).size
   end
 

@@ -79,6 +79,7 @@ class FailureTest < QueenTest
 
   test "a retry in another queue keeps its count and idempotency key, even if its dedup_key was used there" do
     configure("slow", dedup_until: "window", dedup_window: "1 day")
+    Queen.config.dedup_scope = :queue
     NoteJob.set(queue: "slow", dedup_key: "a").perform_later("earlier")
     seen = @seen
     script { executions < 2 ? retry_job(queue: "slow") : seen << [queen.queue, queen.idempotency_key] }
@@ -108,6 +109,7 @@ class FailureTest < QueenTest
 
   test "a retry gives way to a duplicate that is yet to run" do
     configure("default", dedup_until: "delivered")
+    Queen.config.dedup_scope = :queue
     script do
       NoteJob.set(dedup_key: "a", wait: 1.day).perform_later("x")
       retry_job(wait: 1.day)
@@ -205,6 +207,7 @@ class FailureTest < QueenTest
 
   test "a job that was replaced while it ran gets no retry" do
     configure("default", keep_finished: "1 day")
+    Queen.config.dedup_scope = :queue
     script do
       Queen.cancel_job("default", NoteJob.set(dedup_key: "a", on_duplicate: :replace).perform_later.provider_job_id)
       retry_job(wait: 1.day)

@@ -81,7 +81,7 @@ class FlowTest < QueenTest
     end
     job = ScriptJob.perform_later
     work_off
-    assert_equal [%w[first 2], [%w[a long]] * 2, nil], [notes, all_seen, result_of(job)]
+    assert_equal [%w[first 2], [%i[a long]] * 2, nil], [notes, all_seen, result_of(job)]
   end
 
   test "a step that is left by break commits nothing" do
@@ -166,7 +166,9 @@ class FlowTest < QueenTest
       next queen.step(:done) { queen.complete!(30) } if number == 3
       next number * 10 if number
 
-      found = queen.children(:parts) { |flow| Note.create! && (1..3).each { flow.add(ScriptJob.new(_1)) } }
+      found = queen.children(:parts, on_failure: :run) do |flow|
+        Note.create! && (1..3).each { flow.add(ScriptJob.new(_1)) }
+      end
       raise ScriptJob::Flaky if executions == 1
 
       (found + queen.children(:none, [])).map { [_1.completed?, _1.result] }
@@ -188,9 +190,9 @@ class FlowTest < QueenTest
   test "mistakes in a job are errors that say so" do
     mistakes = {
       /retrying.*"a" is taken/ => -> { 2.times { queen.step(:a) { nil } } },
-      /retrying.*inside a transaction/ => -> { Note.transaction { Note.create! && queen.wait_for(:go) } },
-      /retrying.*or a step/ => -> { queen.step(:a) { queen.sleep_for(:nap, 1) } },
-      /retrying.*complete!/ => -> { Note.transaction { [queen.complete!, queen.step(:a) { Note.create! }] } },
+      /dead.*inside a transaction/ => -> { Note.transaction { Note.create! && queen.wait_for(:go) } },
+      /dead.*or a step/ => -> { queen.step(:a) { queen.sleep_for(:nap, 1) } },
+      /dead.*step "a" is inside/ => -> { Note.transaction { [queen.complete!, queen.step(:a) { Note.create! }] } },
       /retrying.*another kind/ => -> { executions == 1 ? queen.step(:a) { retry_job && 1 } : queen.wait_for(:a) },
       /dead.*step "a" cannot be stored/ => -> { queen.step(:a) { Note.create! && "\0" } },
       /dead.*contains itself/ => -> { [].tap { _1 << _1 } }

@@ -115,7 +115,7 @@ class ActiveJobHelpersTest < ActiveSupport::TestCase
     ScriptJob.script = ->(name) { name ? seen << queen.step(:only) { name } : queen.wait_for(:go) }
     assert_enqueued_jobs(2) { Queen.enqueue_flow { _1.add(ScriptJob.new(:b), needs: _1.add(ScriptJob.new(:a))) } }
     perform_enqueued_jobs
-    assert_equal %w[a b], seen
+    assert_equal %i[a b], seen
     assert_match "Queen::TestHelper", assert_raises(Queen::Error) { ScriptJob.perform_now(nil) }.message
   end
 end

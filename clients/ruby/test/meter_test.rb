@@ -6,9 +6,7 @@ require "test_helper"
 class MeterTest < QueenTest
   # Shows the reports to the test, and can change what the server tells the worker.
   module Spy
-    mattr_accessor :reports, :old_server, :heartbeat_ms
-
-    def declare(...) = super.then { Spy.old_server ? _1.except("takes_progress") : _1 }
+    mattr_accessor :reports, :heartbeat_ms
 
     def take(...)
       super.tap { |result| result["deliveries"].each { _1["heartbeat_ms"] = Spy.heartbeat_ms } if Spy.heartbeat_ms }
@@ -25,7 +23,7 @@ class MeterTest < QueenTest
     Spy.reports = []
   end
 
-  teardown { Spy.reports = Spy.old_server = nil }
+  teardown { Spy.reports = nil }
 
   test "an early heartbeat brings the last progress to the sender" do
     orders = Thread::Queue.new
@@ -86,12 +84,6 @@ class MeterTest < QueenTest
   test "the run of a job that has waited for a slot starts with its handler" do
     second, first_end = run_behind_another
     assert_operator Time.iso8601(second["started_at"]), :>=, first_end
-  end
-
-  test "a server of version 1.3 gets neither progress nor run time" do
-    Spy.old_server = true
-    run_behind_another
-    assert_empty(Spy.reports.select { _1.key?(:progress) || _1.key?(:ran_us) })
   end
 
   private

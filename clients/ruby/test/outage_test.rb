@@ -103,16 +103,19 @@ class OutageTest < QueenTest
     database = "#{ENV.fetch('SHOP_DATABASE')}_old"
     sql("CREATE DATABASE #{database}")
     connected_with(database:) do
-      sql("CREATE EXTENSION queen VERSION '1.2'")
+      sql("CREATE EXTENSION queen")
+      current = value("SELECT extversion FROM pg_extension WHERE extname = 'queen'")
+      change_version = ->(to) { sql("UPDATE pg_extension SET extversion = ? WHERE extname = 'queen'", to) }
+      change_version.call("1.4")
       seen = @seen
       script { seen << :ran }
       ScriptJob.perform_later
-      assert_match "ALTER EXTENSION queen UPDATE", assert_raises(Queen::SetupError) { work_off }.message
+      assert_match "version 1.4, but this library needs 2.0", assert_raises(Queen::SetupError) { work_off }.message
       ENV["QUEEN_HEALTH"] = free_address
       start_worker
       eventually { health("/ready")&.match?(/ 503 .*ALTER EXTENSION queen UPDATE/m) }
       assert_match " 200 ", health("/live")
-      sql("ALTER EXTENSION queen UPDATE")
+      change_version.call(current)
       assert_equal :ran, next_seen
       eventually { health("/ready").include?(" 200 ") }
       stop_worker

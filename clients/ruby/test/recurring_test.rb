@@ -65,7 +65,7 @@ class RecurringTest < QueenTest
 
   test "a run is dropped while a job has its class's dedup_key" do
     Queen.config.recurring = { often: { class: "NoteJob", cron: "@every 1s", queue: "slow", args: "x" } }
-    with_setting(NoteJob, :queen_defaults, { dedup_key: ->(text) { text }, dedup_scope: :class }) do
+    with_setting(NoteJob, :queen_defaults, { dedup_key: ->(text) { text } }) do
       id = NoteJob.set(queue: "slow").perform_later("x").provider_job_id
       work_off
       first = value("SELECT next_at FROM queen.list_cron_rules('slow')")

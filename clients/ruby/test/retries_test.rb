@@ -22,7 +22,6 @@ class RetriesTest < QueenTest
   end
 
   test "only a consumer that asks declares unlimited retries" do
-    Queen.config.defaults = "1.4"
     declared = [{}, { retries: :standard }, { retries: "unlimited", batch_size: 5 }].map do |options|
       consume_with(**options)
       with_declaration(->(declaration) { @seen << declaration[:sources].first }) { work_off(["orders"]) }
@@ -41,15 +40,6 @@ class RetriesTest < QueenTest
     consume_with(retries: :unlimited)
     work_off(["orders"])
     assert_match "gives up on a message after 3 deliveries", @log.string
-  end
-
-  test "an older server is named as the cause" do
-    consume_with(retries: :unlimited)
-    # Today's server refuses the field there, in the words that 1.3 has for a source.
-    with_declaration(->(declaration) { declaration[:cron] = { defaults: 1 } }) do
-      assert_equal "retries: :unlimited needs queen 1.4 on the server",
-                   assert_raises(Queen::SetupError) { work_off(["orders"]) }.message
-    end
   end
 
   test "of retries that share a batch, only the culprit uses an attempt" do
@@ -83,7 +73,7 @@ class RetriesTest < QueenTest
     sql("DO $$ BEGIN FOR i IN 1..#{ATTEMPTS - 2} LOOP #{failure}; END LOOP; END $$")
     work_off(["orders"])
     assert_equal [["bad", ATTEMPTS - 1], ["bad", ATTEMPTS], ["next", 1]], all_seen
-    assert_empty sql("SELECT FROM queen.list_dead('orders')")
+    assert_empty sql("SELECT FROM queen.search_dead('orders')")
   end
 
   # Returns the messages of each call, with their attempts.

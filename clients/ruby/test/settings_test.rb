@@ -48,39 +48,41 @@ class SettingsTest < QueenTest
     assert_equal [":delay", '"high"', "needs a dedup_key"], @log.string.scan(/:delay|"high"|needs a dedup_key/)
   end
 
-  test "classes share dedup keys with a warning, unless they have a dedup_scope" do
+  test "each class has its own dedup keys, unless it or the application chooses the queue as their scope" do
     duplicates = ->(key) { [SyncJob, InvoiceJob, InvoiceJob].map { |job| job.perform_later(key).queen_duplicate? } }
     with_setting(SyncJob, :queen_defaults, { dedup_key: ->(key) { key } }) do
-      assert_equal [false, true, true], duplicates.call("a")
-      assert_match(/InvoiceJob and .*SyncJob share their dedup keys/, @log.string)
-      Queen.config.dedup_scope = :class
-      ["b", "c" * 255].each { |key| assert_equal [false, false, true], duplicates.call(key) }
+      ["a", "b" * 255].each { |key| assert_equal [false, false, true], duplicates.call(key) }
+      with_setting(Queen.config, :dedup_scope, :queue) { assert_equal [false, true, true], duplicates.call("c") }
       SyncJob.queen_options dedup_scope: :queue
       assert_equal [false, true, true], duplicates.call("d")
     end
+    assert_empty @log.string
   end
 
-  test "the defaults of 1.4 give each class its own dedup keys, unless a setting says otherwise" do
-    shared = ->(key) { [SyncJob, InvoiceJob].map { _1.set(dedup_key: key).perform_later("x") }.last.queen_duplicate? }
-    with_setting(Queen.config, :defaults, 1.4) { refute shared.call("a") }
+  test "the defaults of 1.4 are accepted, and any others refused" do
+    refusal = -> { assert_raises(Queen::SetupError) { Queen::Configuration.check }.message }
     ENV["QUEEN_DEFAULTS"] = "1.4"
-    refute shared.call("b")
-    with_setting(Queen.config, :defaults, "1.3") { assert shared.call("c") }
-    with_setting(Queen.config, :dedup_scope, :queue) { assert shared.call("d") }
-    ENV["QUEEN_DEFAULTS"] = "1.5"
-    assert_match "QUEEN_DEFAULTS must be", assert_raises(Queen::SetupError) { Queen::Configuration.check }.message
+    ["1.4", 1.4].each { |version| with_setting(Queen.config, :defaults, version) { Queen::Configuration.check } }
+    with_setting(Queen.config, :defaults, "1.3") { assert_match(/defaults cannot be "1.3".*no longer/, refusal.call) }
+    ENV["QUEEN_DEFAULTS"] = "1.3"
+    assert_match "QUEEN_DEFAULTS cannot be", refusal.call
+    assert_empty @log.string
   ensure
     ENV.delete("QUEEN_DEFAULTS")
   end
 
-  test "a producer warns of a key that another process has given to another class" do
-    SyncJob.set(dedup_key: "a").perform_later("x")
-    forget_dedup_keys
-    as_role("producer") { InvoiceJob.set(dedup_key: "a").perform_later("x") }
-    assert_match "share their dedup keys", @log.string
+  test "a removed option of steps is refused" do
+    names = %i[strict_steps save_failures reset_attempts stop_between_steps wake_on on_child_failure step_results]
+    names.each do |name|
+      assert_raises(ArgumentError) { SyncJob.queen_options(name => false) }
+      Queen.config[name] = false
+      assert_match "#{name} no longer exists", assert_raises(Queen::SetupError) { Queen::Configuration.check }.message
+      Queen.config.delete(name)
+    end
   end
 
   test "a job that is dropped as a duplicate of the job that enqueues it is named, with a way that works" do
+    Queen.config.dedup_scope = :queue
     script { |wait| NoteJob.set(dedup_key: "pages", wait:).perform_later("next") }
     [0, nil].each do |wait|
       ScriptJob.set(dedup_key: "pages").perform_later(wait)
@@ -90,7 +92,6 @@ class SettingsTest < QueenTest
   end
 
   test "a retry keeps the dedup key of its class" do
-    Queen.config.dedup_scope = :class
     script { retry_job(wait: 1.day, key: "new job") }
     ScriptJob.set(dedup_key: "a").perform_later
     work_off

@@ -2,7 +2,7 @@
 
 require "test_helper"
 
-# What the tests of steps share. They have the defaults of 1.4, and run jobs with Queen::TestHelper.
+# What the tests of steps share. They run jobs with Queen::TestHelper.
 module StepTesting
   extend ActiveSupport::Concern
   include Queen::TestHelper
@@ -25,8 +25,6 @@ module StepTesting
     end
   end
 
-  included { setup { Queen.config.defaults = "1.4" } }
-
   private
 
   def enqueue(job_class = ScriptJob, **options, &block)
@@ -43,6 +41,11 @@ module StepTesting
     end.compact
   end
 
+  def save_step(name, result)
+    sql("SELECT queen.save_step(message_id, receipt, ?, ?), queen.postpone(message_id, receipt, '0')::text " \
+        "FROM queen.dequeue('default')", name, result.to_json)
+  end
+
   def state = Queen.get_job("default", @id)&.fetch("state")
   def signal(...) = Queen.signal_job("default", @id, ...)
 end
@@ -52,10 +55,6 @@ class StepTest < QueenTest
 
   class Foreign < ActiveRecord::Base
     self.abstract_class = true
-  end
-
-  class LenientJob < ScriptJob
-    queen_options strict_steps: false, step_results: :json
   end
 
   class RenamedJob < ScriptJob
@@ -94,22 +93,18 @@ class StepTest < QueenTest
     Foreign.remove_connection
   end
 
-  test "a class overrides the settings, and a step that was saved in a transaction is still replayed there" do
-    enqueue(LenientJob) { Note.create!(text: [Note.transaction { queen.step(:a) { :b } }, queen.wait_for(:go)]) }
-    assert_empty replay
-    signal(:go)
-    with_setting(LenientJob, :queen_defaults, {}) { assert_empty replay }
-    assert_equal [['["b", true]'], ""], [notes, @log.string]
-    assert_raises(ArgumentError) { LenientJob.queen_options wake_on: :never }
+  test "a step that is saved already is replayed inside a transaction" do
+    enqueue { Note.create!(text: Note.transaction { queen.step(:a) { "new" } }) }
+    save_step("a", "saved")
+    assert_equal [[], ["saved"], ""], [replay, notes, @log.string]
   end
 
-  test "without the defaults of 1.4, a step without a transaction may wait, and a signal's value may have keep" do
-    Queen.config.defaults = nil
-    enqueue { Note.create!(text: queen.step(:a, transaction: false) { queen.wait_for(:go) }.to_json) }
+  test "a signal's value may have keep" do
+    enqueue { Note.create!(text: queen.wait_for(:go).to_json) }
     replay
     assert_equal %w[signalled too_late], Array.new(2) { signal(:go, keep: true) }
     assert_equal [[], ['{"keep":true}']], [replay, notes]
-    assert_match(/strict_steps.*sends keep:/m, @log.string)
+    assert_match "sends keep:", @log.string
   end
 
   test "no step runs while the job leaves for a wait" do
@@ -122,7 +117,6 @@ class StepTest < QueenTest
   end
 
   test "a step that rolls back by itself is nil in each run" do
-    Queen.config.defaults = "1.3"
     seen = @seen
     enqueue do
       seen << queen.step(:ship) { Note.create! && seen.empty? ? raise(ActiveRecord::Rollback) : "shipped" }
@@ -131,7 +125,7 @@ class StepTest < QueenTest
     assert_equal [[], [nil, nil], []], [replay(2), all_seen, notes]
   end
 
-  test "a result has its types in each run, whatever the options are by then" do
+  test "a result has its types in each run" do
     values = [BigDecimal("9.90"), :paid, Date.new(2001, 2, 3), Time.utc(2001, 2, 3, 4, 5, 6, 7), Time.zone.at(7),
               3.days, Note.create!, { id: [{ 1 => :a, "b" => 1.5 }] }, { a: BigDecimal(1) }.with_indifferent_access,
               { "$queen" => "ruby/decimal", "value" => "1" }, { "_aj_globalid" => "x" }, nil]
@@ -141,22 +135,26 @@ class StepTest < QueenTest
       seen << queen.step(:other) { { point: Struct.new(:x).new(1) } }
       queen.sleep_for(:nap, 1.hour)
     end
-    replay
-    Queen.config.defaults = "1.3"
-    replay
+    replay(2)
     runs = all_seen
     assert_equal [values, { point: { "x" => 1 } }] * 2, runs
     assert_equal [values.map(&:class)] * 2, runs.values_at(0, 2).map { _1.map(&:class) }
   end
 
-  test "a deleted record keeps its class and id, and what 1.3 has stored is not taken for a type" do
+  test "a deleted record keeps its class and id" do
     note = Note.create!
-    old = { "$queen" => "decimal", "value" => "1" }
     seen = @seen
-    enqueue { seen << queen.step(:old) { nil } << queen.step(:delete) { note.destroy! } }
-    sql("SELECT queen.save_step(message_id, receipt, 'old', ?), queen.postpone(message_id, receipt, '0')::text " \
-        "FROM queen.dequeue('default')", old.to_json)
-    assert_equal [[], [old, note]], [replay, all_seen]
+    enqueue { seen << queen.step(:delete) { note.destroy! } }
+    assert_equal [[], [note]], [replay, all_seen]
+  end
+
+  test "results that were stored as plain JSON are replayed as they are" do
+    stored = [{ "price" => "9.9", "at" => "2001-02-03T04:05:06.000Z", "_aj_symbol_keys" => ["price"] }, "paid",
+              { "$queen" => "decimal", "value" => "1" }, [{ "_aj_globalid" => "gid://shop/Note/1" }]]
+    seen = @seen
+    enqueue { stored.each_index { |index| seen << queen.step(index) { :new } } }
+    stored.each_with_index { |result, index| save_step(index.to_s, result) }
+    assert_equal [[], stored], [replay, all_seen]
   end
 
   test "an error that the job has gone on from is raised again, with its fields, and its step does not run" do
@@ -171,7 +169,6 @@ class StepTest < QueenTest
       queen.sleep_for(:nap, 1.hour)
     end
     replay
-    Queen.config.defaults = "1.3"
     assert_equal [[], nil, ["refund"]], [replay, state, notes]
     assert_equal({ :tried => 2, ["no blue ones", :blue] => 4 }, all_seen.tally)
   end
@@ -236,7 +233,6 @@ class StepTest < QueenTest
   end
 
   test "a job that completes without coming back to its wait is reported" do
-    Queen.config.defaults = "1.3"
     [-> {}, -> { queen.complete! }, -> { queen.wait_for(:approval) }].each do |resumed|
       runs = [-> { queen.wait_for(:approval) }, resumed]
       enqueue { instance_exec(&runs.shift) }
@@ -300,6 +296,17 @@ class StepTest < QueenTest
     assert_equal [[], %w[first last], [false, true]], [replay, notes, flows.map(&:queen_duplicate?)]
   end
 
+  test "with duplicates: :job, a duplicate flow adds the jobs that its duplicate needs" do
+    send_flow = lambda do |**options|
+      Queen.enqueue_flow(**options) { _1.add(NoteJob.new("last"), dedup_key: 7, needs: _1.add(NoteJob.new("first"))) }
+    end
+    2.times { send_flow.call(duplicates: :job) }
+    Queen.config.duplicates = :job
+    send_flow.call
+    send_flow.call(duplicates: :flow)
+    assert_equal [[], { "first" => 3, "last" => 1 }], [replay, notes.tally]
+  end
+
   test "a parent waits for its dead child to be retried" do
     errors = [Queen::Fail.new]
     enqueue do |child|
@@ -340,33 +347,6 @@ class StepTest < QueenTest
     assert_equal [nil, { "save_step" => 9, "await_step" => 3, "load_steps" => 3 }], [state, calls.compact.tally]
   end
 
-  test "a role that may not load steps looks each one up" do
-    sql("GRANT ALL ON notes, notes_id_seq TO PUBLIC")
-    seen = @seen
-    enqueue do
-      suppress(IOError) { queen.step(:ship) { seen << :tried and raise IOError } }
-      seen << queen.step(:refund) { Note.create!(text: "refund") && :done }
-      queen.wait_for(:go)
-    end
-    replay
-    signal(:go)
-    as_role(:consumer) do
-      Queen::Database.instance_variable_get(:@may_load)[Note.connection_db_config] = [false, Float::INFINITY]
-      work_off
-    end
-    assert_equal [nil, ["refund"], %i[tried done done]], [state, notes, all_seen]
-  ensure
-    sql("REVOKE ALL ON notes, notes_id_seq FROM PUBLIC")
-  end
-
-  test "options that the server is too old for stop a step before its work" do
-    as_role(:consumer, :producer, :admin) do
-      Queen::Database.instance_variable_get(:@may_load)[Note.connection_db_config] = [nil, Float::INFINITY]
-      enqueue { queen.step(:a) { raise IOError } }
-      assert_equal [[Queen::SetupError], "retrying"], [replay.map(&:class), state]
-    end
-  end
-
   test "with queen_exactly_once, the writes commit with the completion and result, or not at all" do
     configure("default", keep_finished: "1 day")
     ends = [-> { raise IOError }, -> { raise Queen::Postpone.new(delay: 1.hour) }, -> { queen.lease.signal }, -> { 7 }]
@@ -404,26 +384,6 @@ class StepTest < QueenTest
     end
     assert_equal ["paid 2"], notes
   end
-
-  test "without the defaults of 1.4, each trap is named once" do
-    Queen.config.defaults = nil
-    2.times do |key|
-      enqueue do |child|
-        raise Queen::Fail if child
-        raise IOError if queen.attempt == 1
-
-        suppress(IOError) { queen.step(:ship) { raise IOError } }
-        queen.lease.stop
-        queen.step(:price) { BigDecimal(1) }
-        Note.transaction { queen.step(:locked) { nil } }
-        queen.children(:parts, ScriptJob.new(true))
-      end
-      2.times { Queen.enqueue_flow { _1.add(NoteJob.new("b"), dedup_key: key, needs: _1.add(NoteJob.new("a"))) } }
-      replay(3)
-    end
-    assert_equal %w[duplicates on_child_failure reset_attempts save_failures step_results stop_between_steps
-                    strict_steps], @log.string.scan(/choose config.queen.(\w+)/).flatten.sort
-  end
 end
 
 # Errors around steps, as applications catch them.
@@ -440,10 +400,6 @@ class StepErrorTest < QueenTest
     attr_accessor :name
 
     validates :name, presence: true
-  end
-
-  class Twin < ActiveRecord::Base
-    self.abstract_class = true
   end
 
   test "a replayed error is rescued and read like the first" do
@@ -563,19 +519,6 @@ class StepErrorTest < QueenTest
     assert_equal %w[ship ship], notes
   end
 
-  test "steps that are looked up singly use the pool of the open transaction" do
-    Queen.config.defaults = "1.3"
-    Twin.establish_connection(Note.connection_db_config.configuration_hash)
-    enqueue { queen.sleep_for(:nap, 1.hour) || Twin.transaction { %i[a b].each { queen.step(_1) { nil } } } }
-    replay
-    connected_with(variables: { lock_timeout: 1 }) do
-      Queen::Database.instance_variable_get(:@may_load)[Note.connection_db_config] = [nil, Float::INFINITY]
-      assert_equal [[], nil], [replay, state]
-    end
-  ensure
-    Twin.remove_connection
-  end
-
   private
 
   def ship_or_refund(&ship)
@@ -670,8 +613,6 @@ end
 class TransactionalStepTest < ActiveSupport::TestCase
   include ActiveRecord::TestFixtures
   include StepTesting
-
-  teardown { Queen.config.defaults = nil }
 
   test "the test's own transaction hides no slip, and is none" do
     note = Note.create!

@@ -30,7 +30,6 @@ class QueenTest < ActiveSupport::TestCase
     @seen = Thread::Queue.new
     @config = Queen.config.dup
     Queen::Notice.instance_variable_get(:@given).clear
-    forget_dedup_keys
     @stderr = $stderr
     $stderr = @log = StringIO.new
   end
@@ -41,7 +40,7 @@ class QueenTest < ActiveSupport::TestCase
     $stderr = @stderr
     warn @log.string unless passed? || skipped?
     Queen.config.replace(@config)
-    sql("SELECT queen.drop_queue(queue) FROM queen.list_queues()")
+    sql("SELECT queen.drop_queue(queue) FROM queen.describe_queues()")
     Note.delete_all
   end
 
@@ -121,11 +120,6 @@ class QueenTest < ActiveSupport::TestCase
     yield
   ensure
     owner.public_send("#{name}=", usual)
-  end
-
-  def forget_dedup_keys
-    Queen::Dedup.instance_variable_get(:@classes).clear
-    Queen::Dedup.instance_variable_set(:@asked_at, nil)
   end
 
   # The errors that Rails.error gets during the block.

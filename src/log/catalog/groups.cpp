@@ -65,7 +65,7 @@ row_from_slot(TupleTableSlot *slot, GroupRow *row)
 	Datum values[group_cols];
 	bool nulls[group_cols];
 
-	read_known_columns(Table::log_groups, slot, group_cols, values, nulls);
+	read_columns(slot, group_cols, values, nulls);
 	row->group_id = DatumGetInt64(values[col_group_id]);
 	row->tenant = *DatumGetUUIDP(values[col_tenant]);
 	row->queue_id = DatumGetInt64(values[col_queue_id]);
@@ -137,7 +137,7 @@ insert_group(Relation table, const pg_uuid_t *tenant, int64 queue_id, Name name,
 	values[col_expires] = Int64GetDatum(expires);
 	nulls[col_expires] = expires == 0;
 	nulls[col_library_defaults] = true;
-	created = insert_row_unless_exists(table, known_column_count(Table::log_groups), values, nulls);
+	created = insert_row_unless_exists(table, group_cols, values, nulls);
 	if (created)
 	{
 		const GroupRow row = {.group_id = DatumGetInt64(values[col_group_id]), .active_at = now};
@@ -184,9 +184,7 @@ copy_row(TupleTableSlot *slot, LockedGroup *locked)
 {
 	row_from_slot(slot, &locked->row);
 	locked->tid = slot->tts_tid;
-	copy_columns(slot, known_column_count(Table::log_groups), locked->values, locked->nulls);
-	locked->values[col_library_defaults] = PointerGetDatum(locked->row.library_defaults);
-	locked->nulls[col_library_defaults] = locked->row.library_defaults == nullptr;
+	copy_columns(slot, group_cols, locked->values, locked->nulls);
 }
 
 /* Find a group and lock its row, waiting if necessary. Returns false if there is none. */
@@ -203,7 +201,7 @@ update_locked(Relation table, LockedGroup *locked, GroupColumn column, Datum val
 	Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
 	locked->values[column] = value;
 	locked->nulls[column] = false;
-	update_row(table, locked->tid, known_column_count(Table::log_groups), locked->values, locked->nulls);
+	update_row(table, locked->tid, group_cols, locked->values, locked->nulls);
 }
 
 void
@@ -268,7 +266,7 @@ change_all(int64 queue_id, Change change)
 		GroupRow *rows;
 		int count;
 
-		table_writer_open(&writer, table, known_column_count(Table::log_groups), false);
+		table_writer_open(&writer, table, group_cols, false);
 		rows = group_list(queue_id, snapshot, &count);
 		/* find each again by its name, since a concurrent transaction may have changed its row */
 		for (int i = 0; i < count; i++)

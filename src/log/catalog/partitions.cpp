@@ -249,12 +249,6 @@ partitions_by_name(PartitionTable *partitions, int64 log_id, const char *prefix,
 	index_scan_close(&scan);
 }
 
-int64
-partition_count(PartitionTable *partitions, int64 log_id)
-{
-	return index_count_rows(partitions->table, partitions->by_log, {log_id});
-}
-
 bool
 partition_id_range(PartitionTable *partitions, int64 log_id, Snapshot snapshot, int64 *least, int64 *greatest)
 {

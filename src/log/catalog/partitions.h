@@ -92,9 +92,6 @@ void partitions_by_name(PartitionTable *partitions, int64 log_id, const char *pr
 /* The log of a row that a scan has found. */
 int64 partition_log_of_slot(TupleTableSlot *slot);
 
-/* How many partitions a log has. */
-int64 partition_count(PartitionTable *partitions, int64 log_id);
-
 /* Least and greatest partition id of a log that the snapshot sees; false when it has none. */
 bool partition_id_range(PartitionTable *partitions, int64 log_id, Snapshot snapshot, int64 *least, int64 *greatest);
 

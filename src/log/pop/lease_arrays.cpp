@@ -4,6 +4,8 @@
  * A frame's bytes go straight into the array that is returned. Building it from datums would allocate and copy each
  * message twice more.
  */
+#include <algorithm>
+#include <span>
 #include <string_view>
 
 #include "log/pop/lease_arrays.h"
@@ -204,6 +206,38 @@ write_values(JsonWriter *out, const char *key, const ColumnArray *array, int len
 	out->close(']');
 }
 
+/* Returns the messages' first ids. */
+std::span<const core::Uuid>
+write_idempotency_keys(JsonWriter *out, const LeaseRow *row, const core::Uuid *ids)
+{
+	const std::string_view headers(row->headers.bytes.data, (Size) row->headers.bytes.len);
+	const Size count = (Size) row->count;
+
+	if (headers.find(redriven_header, array_header) == std::string_view::npos)
+		return {ids, count};
+
+	auto *keys = (core::Uuid *) memcpy(palloc(count * UUID_LEN), ids, count * UUID_LEN);
+
+	write_values(out, "idempotency_keys", &row->headers, row->count, [&](int i, std::string_view json) {
+		keys[i] = earlier_ids(ids[i], jsonb_parse(pnstrdup(json.data(), json.size()))).first;
+		out->uuid(nullptr, &keys[i]);
+	});
+	return {keys, count};
+}
+
+void
+write_before_update(WorkerDeliveries *worker, std::span<const core::Uuid> first_ids)
+{
+	const auto is_before = [&](const core::Uuid &id) { return worker_delivery_is_before_update(worker, id); };
+
+	if (std::ranges::none_of(first_ids, is_before))
+		return;
+	worker->out->open("before_update", '[');
+	for (const core::Uuid &id : first_ids)
+		worker->out->raw(nullptr, is_before(id) ? "true" : "false");
+	worker->out->close(']');
+}
+
 /* Finish the delivery that the claim has begun. */
 void
 put_for_worker(WorkerDeliveries *worker, const LeaseRow *row, const MessageOrigin *origin)
@@ -225,13 +259,7 @@ put_for_worker(WorkerDeliveries *worker, const LeaseRow *row, const MessageOrigi
 	write_values(out, "payloads", &row->payloads, row->count,
 				 [&](int, std::string_view bytes) { out->base64(nullptr, bytes); });
 	write_values(out, "headers", &row->headers, row->count, put_json);
-	if (std::string_view(row->headers.bytes.data, (Size) row->headers.bytes.len).find(redriven_header, array_header) !=
-		std::string_view::npos)
-		write_values(out, "idempotency_keys", &row->headers, row->count, [&](int i, std::string_view json) {
-			const core::Uuid key = earlier_ids(ids[i], jsonb_parse(pnstrdup(json.data(), json.size()))).first;
-
-			out->uuid(nullptr, &key);
-		});
+	write_before_update(worker, write_idempotency_keys(out, row, ids));
 	out->close('}');
 }
 

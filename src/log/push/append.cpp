@@ -175,7 +175,7 @@ void
 appender_open(Appender *appender)
 {
 	appender->segments = open_table(Table::log_segments, RowExclusiveLock);
-	table_writer_open(&appender->writer, appender->segments, known_column_count(Table::log_segments), false);
+	table_writer_open(&appender->writer, appender->segments, segment_cols, false);
 	appender->context = CurrentMemoryContext;
 	appender->plain = table_is_as_installed(&appender->writer);
 	appender->toast_locked = false;

@@ -32,7 +32,7 @@ struct KeyRow
 	}
 };
 
-/* No summary is built while SQL inserts rows that it could miss: see queen.loaded(). */
+/* No summary is built while SQL inserts rows that it could miss: see queen_internal.loaded(). */
 LOCKMODE
 mode_of(DedupUse use)
 {
@@ -155,25 +155,18 @@ take_over(DedupTable *dedup, KeyPartition *partition, const core::Uuid *key_hash
 
 } // namespace
 
-bool
-tables_have_runs()
-{
-	return known_column_count(Table::log_txns) == txn_cols;
-}
-
 void
 dedup_open(DedupTable *dedup, DedupUse use)
 {
 	dedup->table = open_table(Table::log_txns, mode_of(use));
 	dedup->index = open_index(dedup->table, {txn_col_partition_id + 1, txn_col_key_hash + 1}, mode_of(use));
 	dedup->use = use;
-	dedup->has_runs = tables_have_runs();
 	if (use == DedupUse::read)
 		index_scan_open(&dedup->scan, dedup->table, dedup->index);
 	else
 		index_scan_open_dirty(&dedup->scan, dedup->table, dedup->index);
 	if (use == DedupUse::write)
-		table_writer_open(&dedup->writer, dedup->table, known_column_count(Table::log_txns), true);
+		table_writer_open(&dedup->writer, dedup->table, txn_cols, true);
 }
 
 void

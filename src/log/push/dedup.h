@@ -21,7 +21,7 @@ enum TxnColumn : int
 	txn_col_key_hash,
 	txn_col_message_id,
 	txn_col_pushed_at,
-	txn_col_blob, /* see tables_have_runs */
+	txn_col_blob,
 	txn_cols,
 };
 
@@ -73,13 +73,9 @@ struct DedupTable
 	Relation table;
 	Relation index;
 	DedupUse use;
-	bool has_runs;
 	IndexScan scan; /* with the latest snapshot as of dedup_open, or a dirty one */
 	TableWriter writer;
 };
-
-/* Does the open table have the column blob? Not before version 1.2, nor if the update put it after a user's. */
-bool tables_have_runs();
 
 void dedup_open(DedupTable *dedup, DedupUse use);
 void dedup_close(DedupTable *dedup);

@@ -208,7 +208,7 @@ summarize_step(DedupTable *dedup, const KeyPartition *partition)
 bool
 run_of_row(TupleTableSlot *slot, core::RunView *run)
 {
-	if (!tables_have_runs() || slot_attisnull(slot, txn_col_blob + 1))
+	if (slot_attisnull(slot, txn_col_blob + 1))
 		return false;
 
 	const bytea *blob = DatumGetByteaPP(slot_datum(slot, txn_col_blob));
@@ -230,11 +230,6 @@ runs_find(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys,
 	Search search = {dedup, partition, {}};
 	core::RunView run;
 
-	if (!dedup->has_runs)
-	{
-		*coverage = {GetCurrentTimestamp(), false, true, 0, false, true};
-		return RunSearch::done;
-	}
 	Assert(dedup->use == DedupUse::read || partition->locked != NoLock);
 	*coverage = key_memory_find(partition, keys, &candidates);
 	if (!search_candidates(&search, &candidates))
@@ -261,7 +256,7 @@ runs_summarize(DedupTable *dedup, KeyPartition *partition)
 {
 	Progress progress;
 
-	Assert(dedup->has_runs && dedup->use != DedupUse::read);
+	Assert(dedup->use != DedupUse::read);
 	do
 	{
 		dedup_lock(dedup, partition, ExclusiveLock);
@@ -308,7 +303,7 @@ runs_write(DedupTable *dedup, const KeyPartition *partition, std::span<const Sou
 bool
 run_lacks_memory(const KeyPartition *partition, TupleTableSlot *slot)
 {
-	if (!tables_have_runs() || slot_attisnull(slot, txn_col_blob + 1))
+	if (slot_attisnull(slot, txn_col_blob + 1))
 		return false;
 
 	const KeyCoverage coverage = key_memory_find(partition);

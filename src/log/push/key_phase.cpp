@@ -38,8 +38,7 @@ take_as_rows(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> ke
 {
 	Size done = 0;
 
-	if (dedup->has_runs)
-		key_memory_note_rows(partition->id, now);
+	key_memory_note_rows(partition->id, now);
 	while (done < keys.size() && (keys[done].taken || dedup_take(dedup, partition, &keys[done], now)))
 		done++;
 	return done;
@@ -49,14 +48,14 @@ take_as_rows(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> ke
 void
 take(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys)
 {
-	bool as_runs = dedup->has_runs && key_memory_wants(partition, keys.size());
+	bool as_runs = key_memory_wants(partition, keys.size());
 
 	while (!keys.empty())
 	{
 		KeyCoverage coverage;
 
 		as_runs = as_runs && runs_summarize(dedup, partition);
-		if (!as_runs && dedup->has_runs)
+		if (!as_runs)
 			dedup_lock(dedup, partition, ShareLock);
 		/* runs first: one that is unpacked meanwhile is then found in the one form or the other */
 		if (runs_find(dedup, partition, keys, false, &coverage) == RunSearch::waited)

@@ -98,7 +98,7 @@ cursor_read_slot(TupleTableSlot *slot, int64 *keys, Cursor *cursor)
 	Datum values[cursor_cols];
 	bool nulls[cursor_cols];
 
-	read_known_columns(Table::log_cursors, slot, cursor_cols, values, nulls);
+	read_columns(slot, cursor_cols, values, nulls);
 	cursor_read_columns(values, nulls, keys, cursor);
 }
 

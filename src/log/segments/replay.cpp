@@ -139,7 +139,7 @@ replay_end_letters(SegmentTable *segments, int64 partition_id, const char *group
 	IndexScan scan;
 	int kept = 0;
 
-	if (first > Min(last, replay->to) || !tables_have_replays())
+	if (first > Min(last, replay->to))
 		return;
 
 	Relation table = open_table(Table::dead_letters, RowExclusiveLock);

@@ -5,7 +5,7 @@
 #define QUEEN_LOG_SEGMENTS_SEGMENT_ROWS_H
 
 #include "server/pg.h"
-#include "server/tables/relations.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {
@@ -18,11 +18,10 @@ enum SegmentColumn : int
 	segment_col_end_offset,
 	segment_col_created_at,
 	segment_col_blob,
-	segment_col_pushed_at, /* since version 1.3; see segment_times.h */
+	segment_col_pushed_at, /* see segment_times.h */
 	segment_cols,
 };
 
-/* A row. Write it with known_column_count() columns. */
 struct SegmentRow
 {
 	Datum values[segment_cols] = {};
@@ -36,7 +35,7 @@ struct SegmentRow
 	/* The blob points into the slot. */
 	explicit SegmentRow(TupleTableSlot *slot)
 	{
-		read_known_columns(Table::log_segments, slot, segment_cols, values, nulls);
+		read_columns(slot, segment_cols, values, nulls);
 	}
 
 	void

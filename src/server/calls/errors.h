@@ -41,7 +41,7 @@ name_datum(Name name)
 	return PointerGetDatum(cstring_to_text_with_len(name.data, name.size));
 }
 
-/* Is an argument given? The functions of version 1.0 lack those that were added later. */
+/* Is an argument given? Until the extension is updated, a function may lack its last ones. */
 inline bool
 has_argument(FunctionCallInfo fcinfo, int argno)
 {

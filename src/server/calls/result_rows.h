@@ -1,8 +1,8 @@
 /*
  * result_rows.h: rows that SQL functions return, written as lists of values in the order of their columns.
  *
- * Columns without a value are null. Values without a column are ignored, because the library also serves the functions
- * of older versions, which have fewer columns. Raises; takes no locks.
+ * Columns without a value are null. Values without a column are ignored, because the library serves the last
+ * release's functions until the update. Raises; takes no locks.
  */
 #ifndef QUEEN_SERVER_CALLS_RESULT_ROWS_H
 #define QUEEN_SERVER_CALLS_RESULT_ROWS_H

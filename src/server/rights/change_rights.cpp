@@ -1,11 +1,12 @@
 /*
  * change_rights.cpp: the parts of granting and revoking that SQL cannot do. See sql/86_change_rights.sql.
  *
- * Raises. Locks: queen.lock_grants() takes ShareRowExclusiveLock on queen.queue_grants. Runs in backends.
+ * Raises. Locks: queen_internal.lock_grants() takes ShareRowExclusiveLock on queen.queue_grants. Runs in backends.
  */
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
 #include "server/calls/json_fields.h"
+#include "server/rights/rights.h"
 
 namespace queen
 {
@@ -35,7 +36,7 @@ run_statement(const char *statement, std::initializer_list<NullableDatum> parame
 	SPI_finish();
 }
 
-/* Pass a call of grant_RIGHT or revoke_RIGHT on to a function that takes the arguments of queen.change_rights(). */
+/* Pass a call of grant_RIGHT or revoke_RIGHT on to a function that takes the arguments of change_rights(). */
 Datum
 change_right(FunctionCallInfo fcinfo, const char *target)
 {
@@ -64,7 +65,7 @@ change_right(FunctionCallInfo fcinfo, const char *target)
 				   has_queue ? fcinfo->args[1] : all,
 				   has_queue ? fcinfo->args[prefix_arg] : all,
 				   has_group ? fcinfo->args[2] : all});
-	/* as a function in SQL does, which these were in version 1.1 */
+	/* as a function in SQL does */
 	PG_RETURN_NULL();
 }
 
@@ -80,7 +81,8 @@ Datum
 queen_change_right(PG_FUNCTION_ARGS)
 {
 	PreventCommandIfReadOnly("a change of rights");
-	return change_right(fcinfo, "queen.change_rights");
+	return change_right(fcinfo, psprintf("%s.change_rights",
+										 get_namespace_name(get_func_namespace(find_own_function("change_rights")))));
 }
 
 /* The same in queen_cluster. */
@@ -90,7 +92,7 @@ queen_change_right_everywhere(PG_FUNCTION_ARGS)
 	return change_right(fcinfo, "queen_proxy.change_rights_everywhere");
 }
 
-/* queen.lock_grants() returns void */
+/* queen_internal.lock_grants() returns void */
 Datum
 queen_lock_grants(PG_FUNCTION_ARGS)
 {

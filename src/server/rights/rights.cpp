@@ -28,25 +28,24 @@ namespace
 
 /* They name no group, and serve every group of a log queue; from list_groups on, they show it only its own rows. Other such functions are those of work queues. */
 constexpr const char *functions_of_any_group[] = {
-	"peek",		   "list_messages", "follow",	 "list_partitions", "notify_channel",
-	"list_groups", "list_blocked",	"list_dead", "search_dead",		"list_dead_causes"};
+	"peek",		   "list_messages", "follow",	   "list_partitions", "notify_channel",
+	"list_groups", "list_blocked",	"search_dead", "list_dead_causes"};
 
-/* A view's function that PUBLIC may call, and the released one, without arguments, whose privileges decide in its place. */
+/* In version 1.4, PUBLIC may call the first of a pair, and the privileges of the second decide in its place. */
 constexpr const char *successors[][2] = {{"stat_queue_states", "stat_queues"}, {"stat_group_states", "stat_groups"}};
 
 constexpr const char *right_names[] = {"producer", "consumer", "admin"};
 
 /* The right of a reader overlaps the others. None of these may write, take a message, or lock more than a table. */
 constexpr const char *functions_of_readers[] = {
-	"count_jobs", "count_messages", "count_timers", "describe_queues", "export_queue", "find", "follow", "get_job",
-	"lag", "list_cron_rules", "list_cron_runs", "list_crons", "list_dead", "list_dead_causes", "list_groups",
-	"list_job_causes", "list_jobs", "list_key_limits", "list_messages", "list_options", "list_partitions",
-	"list_queues", "list_steps", "list_timers", "next_timer", "peek", "peek_timer", "search_dead", "wait_job",
-	/* those of queen.change_statistics_right() */
+	"count_jobs", "count_timers", "describe_queues", "export_queue", "find", "follow", "get_job", "lag",
+	"list_cron_rules", "list_cron_runs", "list_dead_causes", "list_groups", "list_job_causes", "list_jobs",
+	"list_key_limits", "list_messages", "list_options", "list_partitions", "list_steps", "list_timers", "next_timer",
+	"peek", "peek_timer", "search_dead", "wait_job",
+	/* those of queen_internal.change_statistics_right() */
 	"demand", "list_blocked", "list_limit_stats", "list_problems", "list_queue_stats", "stat_app_workers",
-	"stat_blocked", "stat_consumers", "stat_demand", "stat_group_states", "stat_groups", "stat_handlers",
-	"stat_history", "stat_job_types", "stat_limits", "stat_problems", "stat_queue_states", "stat_queues",
-	"sum_queue_stats", "throughput"};
+	"stat_blocked", "stat_consumers", "stat_demand", "stat_group_states", "stat_handlers", "stat_history",
+	"stat_job_types", "stat_limits", "stat_problems", "stat_queue_states", "sum_queue_stats", "throughput"};
 
 /* They are not about single queues, and an admin of some queues lacks them. */
 constexpr const char *functions_of_no_queue[] = {"list_rights", "maintain", "status"};
@@ -109,6 +108,14 @@ bool
 is_among(std::span<const char *const> names, std::string_view name)
 {
 	return std::find(names.begin(), names.end(), name) != names.end();
+}
+
+/* In the catalog of 1.4, this includes the functions that decide for a reader's views. */
+bool
+is_of_readers(std::string_view function)
+{
+	return is_among(functions_of_readers, function) ||
+		   std::ranges::any_of(successors, [&](const auto &pair) { return function == pair[1]; });
 }
 
 void
@@ -174,8 +181,7 @@ add_grantee(Call *call, Oid grantee, const char *function, Right right)
 	const char *names[] = {right_names[(int) right], right_names[(int) Right::admin], function};
 
 	for (const StoredGrant &grant : grants_of(grantee))
-		if (is_among(names, grant.right_of) ||
-			(strcmp(grant.right_of, "reader") == 0 && is_among(functions_of_readers, function)))
+		if (is_among(names, grant.right_of) || (strcmp(grant.right_of, "reader") == 0 && is_of_readers(function)))
 			call->grants.append(grant);
 }
 
@@ -193,15 +199,13 @@ read_call(CallKey key, Right right)
 	bool is_null;
 	const Datum value = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proacl, &is_null);
 	const auto call_of = [&](const char *name) {
-		const Oid function =
-			GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
-							PointerGetDatum(buildoidvector(nullptr, 0)), ObjectIdGetDatum(routine->pronamespace));
+		const Oid function = find_own_function(name);
 
 		return OidIsValid(function) ? read_call({key.role, function}, right) : Call{};
 	};
 
 	for (const auto &[successor, released] : successors)
-		if (strcmp(successor, NameStr(routine->proname)) == 0)
+		if (strcmp(successor, NameStr(routine->proname)) == 0 && OidIsValid(find_own_function(released)))
 		{
 			call = call_of(released);
 			ReleaseSysCache(row);
@@ -225,7 +229,7 @@ read_call(CallKey key, Right right)
 	call.all_queues |= !knows_limits;
 	if (strcmp(NameStr(routine->proname), "stat_handlers") == 0)
 	{
-		const Call of_queues = call_of("stat_queues");
+		const Call of_queues = call_of("stat_queue_states");
 
 		call.all_queues = of_queues.is_granted && of_queues.all_queues;
 		call.all_statistics = of_queues.all_statistics;
@@ -335,16 +339,9 @@ read_routines(Oid schema)
 	jsonb_each_member(rights, [&](const char *name, JsonbValue *value) {
 		const char *right_of = pnstrdup(value->val.string.val, (Size) value->val.string.len);
 		const bool is_of_admins = is_among(right_names, right_of) && !is_among(functions_of_no_queue, name);
-		CatCList *namesakes = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
 
-		for (int i = 0; i < namesakes->n_members; i++)
-		{
-			const Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(&namesakes->members[i]->tuple);
-
-			if (routine->pronamespace == schema)
-				read.append({name, right_of, routine->oid, is_among(functions_of_readers, name), is_of_admins});
-		}
-		ReleaseSysCacheList(namesakes);
+		if (const Oid function = find_own_function(name); OidIsValid(function))
+			read.append({name, right_of, function, is_of_readers(name), is_of_admins});
 	});
 	MemoryContextSwitchTo(previous);
 	routines = read;
@@ -406,6 +403,26 @@ rights_init()
 	/* the owner of the database is a member of pg_database_owner */
 	for (SysCacheIdentifier cache : {TYPEOID, PROCOID, AUTHOID, AUTHMEMROLEMEM, DATABASEOID})
 		CacheRegisterSyscacheCallback(cache, queen_rights_callback, (Datum) 0);
+}
+
+Oid
+find_own_function(const char *name)
+{
+	const Oid schema = get_namespace_oid("queen", true);
+	const Oid internal_schema = get_namespace_oid("queen_internal", true);
+	CatCList *namesakes = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
+	Oid function = InvalidOid;
+
+	for (int i = 0; i < namesakes->n_members && !OidIsValid(function); i++)
+	{
+		const Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(&namesakes->members[i]->tuple);
+
+		if ((routine->pronamespace == schema || routine->pronamespace == internal_schema) &&
+			getExtensionOfObject(ProcedureRelationId, routine->oid) == get_extension_oid("queen", false))
+			function = routine->oid;
+	}
+	ReleaseSysCacheList(namesakes);
+	return function;
 }
 
 Name

@@ -25,6 +25,12 @@ enum class Right
 void rights_init();
 
 /*
+ * The extension's function of that name, or InvalidOid. Its schema is queen or queen_internal; until the update from
+ * 1.4, anybody may have created the latter.
+ */
+Oid find_own_function(const char *name);
+
+/*
  * Returns the first argument, checked like name_argument. Raises 42501 unless the current role has the right on that
  * queue, and on the group if one is given, whether or not they exist. Without a group, a grant for one group counts
  * only for the functions that rights.cpp lists.
@@ -65,8 +71,8 @@ void check_receipt_right(FunctionCallInfo fcinfo);
 [[noreturn]] void raise_work_queue_denied();
 
 /*
- * For a function that has replaced a released one in a view, and that PUBLIC may therefore call: 42501 unless the
- * current role may call the released one. Grants that were written for the older version then stay valid.
+ * Until the update from 1.4, PUBLIC may call stat_queue_states and stat_group_states. Raises 42501 unless the current
+ * role may call stat_queues or stat_groups, whose privileges count in their place.
  */
 void check_released_right(FunctionCallInfo fcinfo);
 

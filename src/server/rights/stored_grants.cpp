@@ -32,19 +32,18 @@ sort_roles(RoleSet *set)
 		qsort(set->sorted.items, (size_t) set->sorted.count, sizeof(Oid), oid_cmp);
 }
 
-/* Find the roles with USAGE on a type, except its owner. Returns the type, or InvalidOid if this version lacks it. */
-Oid
+/* Find the roles with USAGE on a type, except its owner. */
+void
 read_marked(Oid schema, const char *name, RoleSet *marked)
 {
 	HeapTuple row = SearchSysCache2(TYPENAMENSP, CStringGetDatum(name), ObjectIdGetDatum(schema));
 
 	if (!HeapTupleIsValid(row))
-		return InvalidOid;
+		return;
 
 	bool is_null;
 	const Datum value = SysCacheGetAttr(TYPENAMENSP, row, Anum_pg_type_typacl, &is_null);
 	const Acl *acl = is_null ? nullptr : DatumGetAclP(value);
-	const Oid type = ((Form_pg_type) GETSTRUCT(row))->oid;
 
 	for (int i = 0; acl != nullptr && i < ACL_NUM(acl); i++)
 	{
@@ -55,27 +54,11 @@ read_marked(Oid schema, const char *name, RoleSet *marked)
 	}
 	ReleaseSysCache(row);
 	sort_roles(marked);
-	return type;
 }
 
-/*
- * The role of a row, or InvalidOid. After the update from 1.1, rows come only from dumps, where oids mean nothing, and
- * the name counts only if the dump has marked that role as limited, too.
- */
-Oid
-role_of_row(TupleTableSlot *slot, Oid type, const RoleSet *marked_by_dump)
-{
-	Oid role = DatumGetObjectId(slot->tts_values[col_role_id]);
-
-	if (marked_by_dump != nullptr || DatumGetObjectId(slot->tts_values[col_written_in]) != type)
-		role = get_role_oid(TextDatumGetCString(slot->tts_values[col_role]), true);
-	if (marked_by_dump != nullptr)
-		return marked_by_dump->has(role) ? role : InvalidOid;
-	return SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(role)) ? role : InvalidOid;
-}
-
+/* Rows come only from dumps of 1.1, where oids mean nothing. A name counts if the dump has marked its role as limited. */
 void
-read_rows(Oid schema, Oid type, const RoleSet *marked_by_dump, LocalArray<StoredGrant> *rows)
+read_rows(Oid schema, const RoleSet *limited, LocalArray<StoredGrant> *rows)
 {
 	Relation table = try_table_open(get_relname_relid("queue_grants", schema), AccessShareLock);
 	TupleTableSlot *slot;
@@ -94,8 +77,8 @@ read_rows(Oid schema, Oid type, const RoleSet *marked_by_dump, LocalArray<Stored
 		Oid role;
 
 		slot_getallattrs(slot);
-		role = role_of_row(slot, type, marked_by_dump);
-		if (OidIsValid(role))
+		role = get_role_oid(name(col_role).data, true);
+		if (limited->has(role))
 			rows->append({role, name(col_right_of).data, DatumGetBool(slot->tts_values[col_is_prefix]), name(col_queue),
 						  name(col_consumer_group)});
 	}
@@ -161,19 +144,11 @@ stored_grants_read()
 {
 	const Oid schema = get_namespace_oid("queen", true);
 	StoredGrants stored = {};
-	const Oid type = read_marked(schema, "queue_grant", &stored.limited);
 
-	if (!OidIsValid(type))
-		return stored; /* version 1.0 limits no role */
-
-	/* before the update that creates both, anybody may have made a schema called queen_roles */
-	const bool has_lists = OidIsValid(read_marked(schema, "own_statistics", &stored.own_statistics));
-
-	read_rows(schema, type, has_lists ? &stored.limited : nullptr, &stored.rows);
-	if (has_lists)
-		read_lists(get_namespace_oid("queen_roles", true), &stored.lists);
-	for (const StoredGrant &row : stored.rows)
-		stored.limited.sorted.append(row.role);
+	read_marked(schema, "queue_grant", &stored.limited);
+	read_marked(schema, "own_statistics", &stored.own_statistics);
+	read_rows(schema, &stored.limited, &stored.rows);
+	read_lists(get_namespace_oid("queen_roles", true), &stored.lists);
 	for (const GrantList &list : stored.lists)
 		stored.limited.sorted.append(list.role);
 	sort_roles(&stored.limited);

@@ -1,5 +1,5 @@
 /*
- * stored_grants.h: reading what queen.change_rights() has stored about limited roles. sql/85_rights.sql has the design.
+ * stored_grants.h: reading what queen_internal.change_rights() has stored about limited roles. sql/85_rights.sql has the design.
  */
 #ifndef QUEEN_SERVER_RIGHTS_STORED_GRANTS_H
 #define QUEEN_SERVER_RIGHTS_STORED_GRANTS_H
@@ -43,7 +43,7 @@ struct StoredGrants
 	RoleSet limited;		/* may use only the queues of their grants */
 	RoleSet own_statistics; /* see only the statistics of their own queues */
 	LocalArray<GrantList> lists;
-	LocalArray<StoredGrant> rows; /* as version 1.1 stores them */
+	LocalArray<StoredGrant> rows; /* from a dump of version 1.1 */
 };
 
 /* Both allocate in the current memory context, and raise. */

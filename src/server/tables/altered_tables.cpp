@@ -155,8 +155,6 @@ altered_open(Relation table, EState *estate, ResultRelInfo *rri, int columns)
 	altered->estate = estate;
 	altered->rri = rri;
 	altered->columns = columns;
-	/* a caller that passes all columns has them in the table's order */
-	altered->late = columns < RelationGetDescr(table)->natts ? late_columns(table) : LateColumns{};
 	filter_triggers(altered, is_table(table, Table::dead_letters) && columns == 0 && !transaction_flushing());
 	if (columns > 0)
 		find_defaults(altered);
@@ -232,8 +230,6 @@ altered_before_update(AlteredTable *altered, ItemPointer tid, TupleTableSlot *sl
 	slot_getallattrs(altered->old);
 	for (int i = altered->columns; i < desc->natts; i++)
 	{
-		if (i >= altered->late.first && i < altered->late.first + altered->late.count)
-			continue;
 		slot->tts_values[i] = altered->old->tts_values[i];
 		slot->tts_isnull[i] = altered->old->tts_isnull[i];
 	}

@@ -25,7 +25,6 @@ struct AlteredTable
 	EState *estate;
 	ResultRelInfo *rri;
 	int columns;		  /* the library's; the rest was added */
-	LateColumns late;	  /* the library's among that rest */
 	ExprState **defaults; /* of the rest, null where there is none */
 	TupleTableSlot *old;
 };

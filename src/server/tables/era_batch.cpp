@@ -15,7 +15,7 @@ era_batch_open(EraBatch *batch, EraHandle *handle)
 
 	*batch = {handle, GetCurrentTimestamp()};
 	table_writer_open(&batch->identities, open_table(def->identity, RowExclusiveLock), def->nkeys + 1, false);
-	table_writer_open(&batch->states, handle->state, known_column_count(def->state), false);
+	table_writer_open(&batch->states, handle->state, def->columns, false);
 }
 
 void
@@ -62,7 +62,7 @@ era_lock_found(EraHandle *handle, ItemPointerData tid, Snapshot snapshot, TupleT
 						 LockWaitSkip, 0, &failure) != TM_Ok)
 		return false;
 	slot_getallattrs(slot);
-	read_known_columns(def->state, slot, def->columns, handle->values, handle->nulls);
+	read_columns(slot, def->columns, handle->values, handle->nulls);
 	for (int i = 0; i < def->nkeys; i++)
 		handle->keys[i] = DatumGetInt64(handle->values[i]);
 	handle->tid = tid;

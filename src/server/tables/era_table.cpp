@@ -153,7 +153,7 @@ seek(EraHandle *handle, const int64 *keys, Snapshot snapshot)
 	if (!find_newest(handle))
 		return look_for_identity(handle);
 
-	read_known_columns(def->state, handle->scan.slot, def->columns, handle->values, handle->nulls);
+	read_columns(handle->scan.slot, def->columns, handle->values, handle->nulls);
 	handle->tid = handle->scan.slot->tts_tid;
 	return EraSeek::found;
 }
@@ -189,7 +189,7 @@ era_each(EraHandle *handle, Snapshot snapshot, void (*fn)(const Datum *values, c
 			Datum values[era_max_columns];
 			bool nulls[era_max_columns];
 
-			read_known_columns(handle->def->state, slot, handle->def->columns, values, nulls);
+			read_columns(slot, handle->def->columns, values, nulls);
 			fn(values, nulls, arg);
 			continue;
 		}
@@ -263,7 +263,7 @@ state_writer(EraHandle *handle)
 {
 	if (!handle->writer_open)
 	{
-		table_writer_open_to_update(&handle->writer, handle->state, known_column_count(handle->def->state));
+		table_writer_open_to_update(&handle->writer, handle->state, handle->def->columns);
 		handle->writer_open = true;
 	}
 	return &handle->writer;

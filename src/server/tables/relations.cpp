@@ -5,8 +5,6 @@
  */
 #include "server/tables/relations.h"
 
-#include <array>
-
 #include "server/catalog_version.h"
 #include "server/processes/agenda.h"
 #include "server/tables/sequences.h"
@@ -21,71 +19,49 @@ constexpr int table_count = (int) Table::count;
 constexpr int sequence_count = (int) Sequence::count;
 constexpr int name_count = table_count + sequence_count;
 
-/* in the order of the two enums */
-constexpr const char *const names[name_count] = {
-	"queues",
-	"log_partitions",
-	"log_starts",
-	"log_dropped",
-	"log_segments",
-	"log_txns",
-	"log_groups",
-	"log_retired_groups",
-	"log_consumers",
-	"log_cursors",
-	"dead_letters",
-	"log_timers",
-	"log_timer_rules",
-	"messages",
-	"queue_priority_shards",
-	"queue_priority_state_shard",
-	"job_keys",
-	"recent_deliveries",
-	"finished_jobs",
-	"job_attempts",
-	"key_limits",
-	"handlers",
-	"job_steps",
-	"job_links",
-	"job_news",
-	"results",
-	"cron_runs",
-	"history",
-	"dismissals",
-	"queue_ids",
-	"partition_ids",
-	"group_ids",
-	"dead_ids",
-	"dropped_ids",
-	"message_orders",
-};
-
-/* the columns of version 1.2, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7,  5,  5, 9,	 4,	 3, 15, 19, 17, 20, 20, 4,
-											7,	4, 7, 16, 11, 7, 14, 13, 9, 8,	13, 12, 20, 6};
-
-/* version 1.3, or 1.4 for the last, has added columns to these, from the named one on */
+/* In the order of the two enums. The columns of users follow ours; see check_columns. */
 constexpr struct
 {
-	Table table;
 	const char *name;
-	int count = 1;
-} newer_columns[] = {{Table::log_segments, "pushed_at"},	  {Table::log_groups, "library_defaults"},
-					 {Table::log_cursors, "delivery_tag", 2}, {Table::messages, "delivery_tag", 4},
-					 {Table::log_timers, "dedup_hash", 2},	  {Table::dead_letters, "dedup_hash", 2},
-					 {Table::handlers, "step_options"}};
-
-constexpr std::array<int, table_count> newer_count = [] {
-	std::array<int, table_count> counts = {};
-
-	for (const auto &columns : newer_columns)
-		counts[(Size) columns.table] = columns.count;
-	return counts;
-}();
-
-constexpr int rule_columns_of_1_2 = 6;
-constexpr int message_columns_of_1_2 = 3;
-constexpr int cursor_columns_of_1_4 = 20;
+	int columns;
+	const char *last_column;
+} relations[name_count] = {
+	{"queues", 24, "more_options"},
+	{"log_partitions", 4, "created_at"},
+	{"log_starts", 3, "last_created_at"},
+	{"log_dropped", 7, "queue"},
+	{"log_segments", 6, "pushed_at"},
+	{"log_txns", 5, "blob"},
+	{"log_groups", 10, "library_defaults"},
+	{"log_retired_groups", 4, "next_partition"},
+	{"log_consumers", 3, "created_at"},
+	{"log_cursors", 20, "replay_letter"},
+	{"dead_letters", 21, "flow"},
+	{"log_timers", 19, "message_text"},
+	{"log_timer_rules", 20, "last_skipped_at"},
+	{"messages", 24, "awaited_step"},
+	{"queue_priority_shards", 4, "created_at"},
+	{"queue_priority_state_shard", 7, "in_flight_count"},
+	{"job_keys", 4, "enqueued_at"},
+	{"recent_deliveries", 7, "messages"},
+	{"finished_jobs", 16, "last_error"},
+	{"job_attempts", 11, "error"},
+	{"key_limits", 7, "key"},
+	{"handlers", 15, "step_options"},
+	{"job_steps", 13, "result"},
+	{"job_links", 9, "need_end"},
+	{"job_news", 8, "from_step"},
+	{"results", 13, "value"},
+	{"cron_runs", 12, "outcome"},
+	{"history", 20, "type"},
+	{"dismissals", 6, "role_name"},
+	{"queue_ids"},
+	{"partition_ids"},
+	{"group_ids"},
+	{"dead_ids"},
+	{"dropped_ids"},
+	{"message_orders"},
+};
 
 /* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {
@@ -108,14 +84,7 @@ enum class Altered : int8
 constinit Altered altered_cache[table_count] = {};
 constinit bool open_to_write[table_count] = {};
 constinit bool oids_valid = false;
-constinit bool version_1_0 = false;
-constinit bool before_1_2 = false;
-constinit bool has_message_text = false;
-constinit bool has_key_runs = false;
-constinit bool has_replays = false;
-constinit int last_rule_column = 0;			  /* the number of the last that version 1.2 added; 0: none */
-constinit int newer_number[table_count] = {}; /* 0: the table has no such column */
-constinit uint64 loads = 0;					  /* of the oids */
+constinit uint64 loads = 0; /* of the oids */
 constinit uint64 invalidations = 0;
 constinit uint64 names_changed = 1;
 
@@ -123,23 +92,22 @@ constinit uint64 names_changed = 1;
 constinit uint64 locked_for_push = 0;
 
 bool
-is_since_1_1(int name)
+has_columns_in_place(int table, Oid id)
 {
-	return name >= (int) Table::job_keys && name < table_count;
+	return get_attnum(id, relations[table].last_column) == relations[table].columns;
 }
 
-/* Is it a table that the installed version does not have? */
-bool
-is_of_later_version(int name)
+[[noreturn]] void
+raise_wrong_columns(int table)
 {
-	if (name >= (int) Table::results && name < table_count)
-		return newer_number[(int) Table::handlers] == 0;
-	if (name >= (int) Table::handlers && name < table_count)
-		return newer_number[(int) Table::messages] == 0;
-	return is_since_1_1(name) && (version_1_0 || (before_1_2 && name >= (int) Table::finished_jobs));
+	ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					errmsg("table \"%s\" does not have the columns that this version of the library expects",
+						   relations[table].name),
+					errhint("Run ALTER EXTENSION queen UPDATE, or install the matching library.")));
+	pg_unreachable();
 }
 
-/* Fill the cache; false when any of the relations is missing, or the extension is newer than the library. */
+/* Fill the cache. Returns false if a relation is missing or has other columns, or the extension is newer. */
 bool
 load_oids()
 {
@@ -158,46 +126,16 @@ load_oids()
 			return false;
 		for (int i = 0; i < name_count; i++)
 		{
-			oids[i] = get_relname_relid(names[i], schema);
-			if (!OidIsValid(oids[i]) && !is_since_1_1(i))
+			oids[i] = get_relname_relid(relations[i].name, schema);
+			if (!OidIsValid(oids[i]) || (i < table_count && !has_columns_in_place(i, oids[i])))
 				return false;
 		}
-		version_1_0 = get_attnum(oids[(int) Table::queues], "more_options") != known_columns[(int) Table::queues];
-		before_1_2 = get_attnum(oids[(int) Table::messages], "ttl_chosen") == InvalidAttrNumber;
-		/* if users had added columns before the update, ours follow theirs and stay null */
-		has_message_text =
-			get_attnum(oids[(int) Table::messages], "expires_by_id") == known_columns[(int) Table::messages];
-		has_key_runs =
-			!before_1_2 && get_attnum(oids[(int) Table::log_txns], "blob") == known_columns[(int) Table::log_txns];
-		has_replays = get_attnum(oids[(int) Table::log_cursors], "replay_letter") == cursor_columns_of_1_4;
-		last_rule_column = get_attnum(oids[(int) Table::log_timer_rules], "last_skipped_at");
-		for (const auto &column : newer_columns)
-			newer_number[(int) column.table] = get_attnum(oids[(int) column.table], column.name);
 		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
 	memset(altered_cache, 0, sizeof(altered_cache));
 	oids_valid = true;
 	loads++;
 	return true;
-}
-
-int
-columns_of(int table)
-{
-	if (has_replays && table == (int) Table::log_cursors)
-		return cursor_columns_of_1_4;
-	if (newer_number[table] == known_columns[table] + 1)
-		return known_columns[table] + newer_count[(Size) table];
-	if (version_1_0 && table == (int) Table::log_dropped)
-		return known_columns[table] - 2;
-	if (table == (int) Table::log_timer_rules && last_rule_column != known_columns[table])
-		return known_columns[table] - rule_columns_of_1_2;
-	if (table == (int) Table::log_txns)
-		return known_columns[table] - !has_key_runs;
-	if (table == (int) Table::messages)
-		return known_columns[table] - version_1_0 - (has_message_text ? 0 : message_columns_of_1_2);
-	/* version 1.1 added a column to each of these */
-	return known_columns[table] - (version_1_0 && (table == (int) Table::queues || table == (int) Table::log_groups));
 }
 
 /*
@@ -207,17 +145,14 @@ columns_of(int table)
 void
 check_columns(Table table, Relation rel)
 {
-	const int known = columns_of((int) table);
+	const int known = relations[(int) table].columns;
 	TupleDesc desc = RelationGetDescr(rel);
 	bool fits = desc->natts >= known;
 
 	for (int i = 0; fits && i < known; i++)
 		fits = !TupleDescAttr(desc, i)->attisdropped;
 	if (!fits)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("table \"%s\" does not have the columns that this version of the library expects",
-							   RelationGetRelationName(rel)),
-						errhint("Run ALTER EXTENSION queen UPDATE, or install the matching library.")));
+		raise_wrong_columns((int) table);
 }
 
 /* The extension's schema, or null if it is not installed. PostgreSQL 15 does not export get_extension_schema. */
@@ -247,15 +182,22 @@ raise_missing()
 	const char *name = extension_schema();
 
 	refuse_newer_catalog();
+	refuse_older_catalog();
 	if (name != nullptr && strcmp(name, "queen") != 0)
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						errmsg("schema \"queen\" of extension queen has been renamed to \"%s\"", name),
 						errhint("ALTER SCHEMA %s RENAME TO queen.", quote_identifier(name))));
 	for (int i = 0; name != nullptr && i < name_count; i++)
-		if (!is_of_later_version(i) && !OidIsValid(get_relname_relid(names[i], get_namespace_oid(name, true))))
+	{
+		const Oid id = get_relname_relid(relations[i].name, get_namespace_oid(name, true));
+
+		if (!OidIsValid(id))
 			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE),
-							errmsg("relation \"queen.%s\" of extension queen does not exist", names[i]),
+							errmsg("relation \"queen.%s\" of extension queen does not exist", relations[i].name),
 							errhint("If it was renamed or moved to another schema, undo that.")));
+		if (i < table_count && !has_columns_in_place(i, id))
+			raise_wrong_columns(i);
+	}
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE), errmsg("the tables of extension queen do not exist"),
 					errhint("The extension may have been dropped. CREATE EXTENSION queen creates them.")));
 	pg_unreachable();
@@ -300,7 +242,7 @@ Oid
 table_oid(Table table)
 {
 	require_oids();
-	return is_of_later_version((int) table) ? InvalidOid : oids[(int) table];
+	return oids[(int) table];
 }
 
 Relation
@@ -360,68 +302,9 @@ table_is_open_to_write(Relation rel)
 }
 
 bool
-tables_are_of_1_0()
+tables_are_served()
 {
-	require_oids();
-	return version_1_0;
-}
-
-bool
-tables_are_before_1_2()
-{
-	require_oids();
-	return before_1_2;
-}
-
-bool
-tables_are_before_1_3()
-{
-	require_oids();
-	return newer_number[(int) Table::messages] == 0;
-}
-
-bool
-tables_have_replays()
-{
-	require_oids();
-	return has_replays;
-}
-
-int
-known_column_count(Table table)
-{
-	return columns_of((int) table);
-}
-
-LateColumns
-late_columns(Relation rel)
-{
-	for (const auto &column : newer_columns)
-		if (const int table = (int) column.table;
-			is_table(rel, column.table) && newer_number[table] > columns_of(table))
-			return {newer_number[table] - 1, column.count, known_columns[table]};
-	if (!is_table(rel, Table::log_timer_rules) || last_rule_column <= known_columns[(int) Table::log_timer_rules])
-		return {};
-	return {last_rule_column - rule_columns_of_1_2, rule_columns_of_1_2, columns_of((int) Table::log_timer_rules)};
-}
-
-void
-read_known_columns(Table table, TupleTableSlot *slot, int count, Datum *values, bool *nulls)
-{
-	const int columns = columns_of((int) table);
-	const int late = newer_number[(int) table] - 1;
-
-	Assert(columns <= count);
-	slot_getallattrs(slot);
-	memcpy(values, slot->tts_values, sizeof(Datum) * (Size) columns);
-	memcpy(nulls, slot->tts_isnull, (Size) columns);
-	memset(values + columns, 0, sizeof(Datum) * (Size) (count - columns));
-	memset(nulls + columns, true, (Size) (count - columns));
-	for (int i = 0; late >= columns && i < newer_count[(Size) table]; i++)
-	{
-		values[known_columns[(int) table] + i] = slot->tts_values[late + i];
-		nulls[known_columns[(int) table] + i] = slot->tts_isnull[late + i];
-	}
+	return load_oids();
 }
 
 char *
@@ -431,19 +314,13 @@ added_columns()
 
 	require_oids();
 	initStringInfo(&found);
-	for (int table = 0; table < table_count && !is_of_later_version(table); table++)
+	for (int table = 0; table < table_count; table++)
 	{
 		Relation rel = open_table((Table) table, AccessShareLock);
 		TupleDesc desc = RelationGetDescr(rel);
-		const LateColumns late = late_columns(rel);
-		const int unused = table == (int) Table::messages ? get_attnum(oids[table], "message_text") - 1 : -1;
 
-		for (int i = columns_of(table); i < desc->natts; i++)
-			if (!TupleDescAttr(desc, i)->attisdropped && (i < late.first || i >= late.first + late.count) &&
-				(i < unused || i >= unused + message_columns_of_1_2 || unused < 0) &&
-				(table != (int) Table::log_cursors ||
-				 strncmp(NameStr(TupleDescAttr(desc, i)->attname), "replay_", strlen("replay_")) != 0) &&
-				(table != (int) Table::log_txns || namestrcmp(&TupleDescAttr(desc, i)->attname, "blob") != 0))
+		for (int i = relations[table].columns; i < desc->natts; i++)
+			if (!TupleDescAttr(desc, i)->attisdropped)
 				appendStringInfo(&found, "%s%s.%s", found.len > 0 ? ", " : "", RelationGetRelationName(rel),
 								 NameStr(TupleDescAttr(desc, i)->attname));
 		table_close(rel, AccessShareLock);
@@ -455,9 +332,11 @@ bool
 is_own_trigger(Relation rel, const Trigger *trigger)
 {
 	const Oid function = trigger->tgfoid;
+	const Oid schema = get_func_namespace(function);
 	const char *name;
 
-	if (get_func_namespace(function) != RelationGetNamespace(rel))
+	/* until the update from 1.4, they are in the tables' schema */
+	if (schema != RelationGetNamespace(rel) && schema != get_namespace_oid("queen_internal", true))
 		return false;
 	/* users may keep their functions in our schema */
 	name = get_func_name(function);
@@ -501,7 +380,7 @@ table_is_altered(Relation rel)
 	Assert(table < table_count);
 	if (altered_cache[table] == Altered::unknown)
 	{
-		const bool found = has_additions(rel, columns_of(table));
+		const bool found = has_additions(rel, relations[table].columns);
 
 		/* the lookups may have invalidated other tables, but not this one, which is locked */
 		altered_cache[table] = found ? Altered::yes : Altered::no;
@@ -528,7 +407,7 @@ try_lock_extension()
 		CHECK_FOR_INTERRUPTS();
 		if (!OidIsValid(get_extension_oid("queen", true)))
 			return ExtensionLock::missing;
-		if (!oids_valid && log_newer_catalog())
+		if (!load_oids() && (log_newer_catalog() || log_older_catalog()))
 			return ExtensionLock::busy;
 		require_oids();
 		if (!ConditionalLockRelationOid(oids[table_count + (int) Sequence::queue_ids], AccessShareLock))

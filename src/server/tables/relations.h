@@ -3,7 +3,7 @@
  *
  * Tables are found by name in schema queen, and their OIDs are cached until a relcache invalidation. So are those of
  * indexes, so REINDEX CONCURRENTLY never leaves a stale one. Table locks last to the end of the transaction.
- * Functions that need the tables raise 42P01 if they are missing.
+ * Functions that need the tables raise 42P01 if they are missing, and 55000 if they are those of another version.
  */
 #ifndef QUEEN_SERVER_TABLES_RELATIONS_H
 #define QUEEN_SERVER_TABLES_RELATIONS_H
@@ -31,16 +31,16 @@ enum class Table : int
 	messages,
 	queue_priority_shards,
 	queue_priority_state_shard,
-	job_keys, /* this and the following ones are missing in version 1.0 */
+	job_keys,
 	recent_deliveries,
-	finished_jobs, /* this and the following ones are missing before version 1.2 */
+	finished_jobs,
 	job_attempts,
 	key_limits,
-	handlers, /* this and the following ones are missing before version 1.3 */
+	handlers,
 	job_steps,
 	job_links,
 	job_news,
-	results, /* this and the following ones are missing before version 1.4 */
+	results,
 	cron_runs,
 	history,
 	dismissals,
@@ -64,40 +64,16 @@ void relations_init();
 /* Open and lock a table. Close it with table_close(rel, NoLock). */
 Relation open_table(Table table, LOCKMODE mode);
 
-/* Takes no lock. Invalid if the installed version has no such table. */
+/* Takes no lock. */
 Oid table_oid(Table table);
 
 /* Did the last open_table of this table lock it for writing? Never raises. */
 bool table_is_open_to_write(Relation rel);
 
-/* The library also serves the tables of version 1.0, until ALTER EXTENSION queen UPDATE. */
-bool tables_are_of_1_0();
-
-/* Those of any earlier version. */
-bool tables_are_before_1_2();
-bool tables_are_before_1_3();
-
-/* Do cursors store their replays? Not before version 1.4, nor if users' columns precede those. */
-bool tables_have_replays();
-
-/* How many of an open table's columns are the extension's. Never raises. */
-int known_column_count(Table table);
+/* Do the tables exist, with the columns that this library expects? */
+bool tables_are_served();
 
 bool is_table(Relation rel, Table table);
-
-/* Columns of the library that an update has added after those of users. */
-struct LateColumns
-{
-	int first; /* in the table, from 0 */
-	int count;
-	int kept_at; /* the first in callers' arrays */
-};
-
-/* known_column_count leaves them out. Never raises. */
-LateColumns late_columns(Relation rel);
-
-/* Fill arrays of all count columns of this version from a row of any version. The datums point into the slot. */
-void read_known_columns(Table table, TupleTableSlot *slot, int count, Datum *values, bool *nulls);
 
 /* Have users added triggers, foreign keys, checks or columns to one of our tables? Cached. */
 bool table_is_altered(Relation rel);
@@ -116,8 +92,9 @@ bool is_own_constraint(const char *name);
 void lock_extension();
 
 /*
- * The same without waiting, for background workers. Returns busy while a DROP EXTENSION runs or waits, and missing if
- * the extension is not installed. Raises if it is installed but has lost its tables.
+ * The same without waiting, for background workers. Returns busy while a DROP EXTENSION runs or waits, or the
+ * library does not serve this version, and missing if the extension is not installed.
+ * Raises if it is installed but has lost its tables.
  */
 enum class ExtensionLock
 {

@@ -221,11 +221,6 @@ fill_slot(const TableWriter *writer, TupleTableSlot *slot, const Datum *values, 
 		slot->tts_values[i] = (Datum) 0;
 		slot->tts_isnull[i] = true;
 	}
-	for (int i = 0; writer->altered != nullptr && i < writer->altered->late.count; i++)
-	{
-		slot->tts_values[writer->altered->late.first + i] = values[writer->altered->late.kept_at + i];
-		slot->tts_isnull[writer->altered->late.first + i] = nulls[writer->altered->late.kept_at + i];
-	}
 	ExecStoreVirtualTuple(slot);
 }
 
@@ -570,6 +565,15 @@ wait_for_row_owner(IndexScan *scan)
 		SpeculativeInsertionWait(owner, dirty->speculativeToken);
 	else if (TransactionIdIsValid(owner))
 		XactLockTableWait(owner, scan->table, &tid, XLTW_InsertIndex);
+}
+
+void
+read_columns(TupleTableSlot *slot, int columns, Datum *values, bool *nulls)
+{
+	Assert(columns <= slot->tts_tupleDescriptor->natts);
+	slot_getallattrs(slot);
+	memcpy(values, slot->tts_values, sizeof(Datum) * (Size) columns);
+	memcpy(nulls, slot->tts_isnull, (Size) columns);
 }
 
 void

@@ -170,6 +170,9 @@ find_and_lock_row(Relation table, Relation index, IndexKeys keys, LockTupleMode 
 /* Wait for any transaction that is inserting or changing the current row of a dirty scan. Ends the scan. */
 void wait_for_row_owner(IndexScan *scan);
 
+/* Fill arrays from the first columns of a row. The datums point into the slot. */
+void read_columns(TupleTableSlot *slot, int columns, Datum *values, bool *nulls);
+
 /* Copy the first columns of a row into the current memory context. */
 void copy_columns(TupleTableSlot *slot, int columns, Datum *values, bool *nulls);
 

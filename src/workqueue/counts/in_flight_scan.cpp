@@ -21,20 +21,15 @@ in_flight_scan_open(IndexScan *scan, Relation messages, uint32 kinds, Snapshot s
 	};
 	/* a writer takes this lock anyway, and it then needs no second one */
 	const LOCKMODE mode = table_is_open_to_write(messages) ? RowExclusiveLock : AccessShareLock;
-	const auto open = [&](const IndexPredicate &predicate) {
-		return open_partial_index(
-			messages, {counted_col_log_id + 1, counted_col_priority + 1, counted_col_visible_at + 1}, predicate, mode);
-	};
 	Relation indexes[lengthof(predicates)];
 	size_t count = 0;
 
 	Assert(kinds != 0 && kinds <= in_flight_all);
-	if (tables_are_before_1_2())
-		indexes[count++] = open({counted_col_state + 1, "IN_FLIGHT"});
-	else
-		for (size_t i = 0; i < lengthof(predicates); i++)
-			if ((kinds & 1 << i) != 0)
-				indexes[count++] = open(predicates[i]);
+	for (size_t i = 0; i < lengthof(predicates); i++)
+		if ((kinds & 1 << i) != 0)
+			indexes[count++] = open_partial_index(
+				messages, {counted_col_log_id + 1, counted_col_priority + 1, counted_col_visible_at + 1}, predicates[i],
+				mode);
 	index_scan_open_merged(scan, messages, {indexes, count}, mode, snapshot);
 }
 

@@ -20,7 +20,7 @@ enum InFlightKinds : uint32
 	in_flight_all = 7,
 };
 
-/* Like index_scan_open. Before version 1.2 there is one index, and the scan returns all kinds. */
+/* Like index_scan_open. */
 void in_flight_scan_open(IndexScan *scan, Relation messages, uint32 kinds, Snapshot snapshot);
 
 } // namespace queen

@@ -190,7 +190,7 @@ QUEEN_FUNCTION(queen_rollup_rebuild)
 QUEEN_FUNCTION(queen_rollup_mend)
 QUEEN_FUNCTION(queen_rollup_mend_row)
 
-/* queen.rollup_drift() returns setof (log_id, priority, shard, ready, in_flight) */
+/* queen_internal.rollup_drift() returns setof (log_id, priority, shard, ready, in_flight) */
 Datum
 queen_rollup_drift(PG_FUNCTION_ARGS)
 {
@@ -221,7 +221,7 @@ queen_rollup_rebuild(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64(repaired);
 }
 
-/* queen.rollup_mend(log_id bigint) returns boolean: part of queen.verify(); false if no queue has this log */
+/* queen_internal.rollup_mend(log_id bigint) returns boolean: part of queen.verify(); false if no queue has this log */
 Datum
 queen_rollup_mend(PG_FUNCTION_ARGS)
 {
@@ -254,7 +254,7 @@ queen_rollup_mend(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(hold_log(PG_GETARG_INT64(0), true) == RecountLock::held);
 }
 
-/* queen.rollup_mend_row(log_id bigint, priority bigint, shard bigint) returns boolean: part of queen.verify() */
+/* queen_internal.rollup_mend_row(log_id bigint, priority bigint, shard bigint) returns boolean: part of queen.verify() */
 Datum
 queen_rollup_mend_row(PG_FUNCTION_ARGS)
 {

@@ -1,5 +1,5 @@
 /*
- * repair_requests.cpp: queues whose counts are wrong, and queen.stat_rollup(). See repair_requests.h.
+ * repair_requests.cpp: queues whose counts are wrong, and queen_internal.stat_rollup(). See repair_requests.h.
  *
  * Only the keeper's task and the SQL function raise. Locks: spinlocks, briefly. Laid out in the postmaster; backends
  * report, and keepers repair.
@@ -197,7 +197,7 @@ repair_request_step()
 
 QUEEN_FUNCTION(queen_stat_rollup)
 
-/* queen.stat_rollup() returns record; null without shared memory */
+/* queen_internal.stat_rollup() returns record; null without shared memory */
 Datum
 queen_stat_rollup(PG_FUNCTION_ARGS)
 {

@@ -67,14 +67,14 @@ check_caller(FunctionCallInfo fcinfo)
 	}
 	if (!ours)
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
-						errmsg("queen.counted() can only be called by triggers of queen.messages")));
+						errmsg("queen_internal.counted() can only be called by triggers of queen.messages")));
 }
 
 } // namespace
 
 QUEEN_FUNCTION(queen_counted)
 
-/* queen.counted(): after each statement; on a replica after each row, as apply workers fire no statement triggers */
+/* queen_internal.counted(): after each statement; on a replica after each row, as apply workers fire no statement triggers */
 Datum
 queen_counted(PG_FUNCTION_ARGS)
 {

@@ -66,33 +66,14 @@ for_batch(FunctionCallInfo fcinfo, std::span<JobVerdict> verdicts)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_acknowledge)
-QUEEN_FUNCTION(queen_acknowledge_batch)
 QUEEN_FUNCTION(queen_change_visibility)
 QUEEN_FUNCTION(queen_complete)
 QUEEN_FUNCTION(queen_complete_batch)
 QUEEN_FUNCTION(queen_fail)
 QUEEN_FUNCTION(queen_postpone)
-QUEEN_FUNCTION(queen_reject)
 QUEEN_FUNCTION(queen_requeue)
 QUEEN_FUNCTION(queen_requeue_batch)
 QUEEN_FUNCTION(queen_retry)
-
-/* queen.acknowledge(message_id uuid, receipt uuid) returns boolean */
-Datum
-queen_acknowledge(PG_FUNCTION_ARGS)
-{
-	guard_write("queen.acknowledge()");
-	return for_one(fcinfo, DeliveryEnd::complete);
-}
-
-/* queen.acknowledge_batch(message_ids uuid[], receipts uuid[]) returns setof boolean */
-Datum
-queen_acknowledge_batch(PG_FUNCTION_ARGS)
-{
-	guard_write("queen.acknowledge_batch()");
-	return for_batch(fcinfo, verdicts_argument(fcinfo, 0, DeliveryEnd::complete));
-}
 
 /* queen.requeue(message_id uuid, receipt uuid) returns boolean */
 Datum
@@ -143,14 +124,6 @@ queen_change_visibility(PG_FUNCTION_ARGS)
 	if (!found)
 		PG_RETURN_NULL();
 	return TimestampTzGetDatum(until);
-}
-
-/* queen.reject(message_id uuid, receipt uuid, error text) returns boolean */
-Datum
-queen_reject(PG_FUNCTION_ARGS)
-{
-	guard_write("queen.reject()");
-	return for_one(fcinfo, DeliveryEnd::retry, detail_argument(fcinfo, 2));
 }
 
 /* queen.complete(message_id uuid, receipt uuid, result jsonb) returns boolean */

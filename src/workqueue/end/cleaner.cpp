@@ -294,8 +294,6 @@ expire_by_id(ExpiryStep *step)
 	IndexScan scan;
 	bool more = false;
 
-	if (known_column_count(Table::messages) <= message_col_expires_by_id)
-		return true;
 	message_scan_open(&scan, &step->messages, MarkedIndex::none, step->snapshot);
 	if (pass.id_marked.ticket.bottom && pass.id_marked.reached == 0)
 		audit_below_mark(&scan, step->messages.install_id);
@@ -497,8 +495,7 @@ settle_keyed_rollbacks(int64 log_id)
 bool
 job_records_are_altered()
 {
-	return is_altered(Table::dead_letters) ||
-		   (!tables_are_before_1_2() && (is_altered(Table::finished_jobs) || is_altered(Table::job_attempts)));
+	return is_altered(Table::dead_letters) || is_altered(Table::finished_jobs) || is_altered(Table::job_attempts);
 }
 
 bool

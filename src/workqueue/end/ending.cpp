@@ -91,8 +91,8 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 const char *
 name_of(JobEnd end)
 {
-	constexpr const char *names[] = {nullptr,	"completed", "replaced", "replaced", "cancelled", "exhausted", "failed",
-									 "expired", "deleted",	 "redriven", "erased",	 "purged",	  "dropped"};
+	constexpr const char *names[] = {nullptr,  "completed", "replaced", "replaced", "cancelled", "exhausted",
+									 "failed", "expired",	"deleted",	"erased",	"purged",	 "dropped"};
 
 	Assert(end != JobEnd::none);
 	return names[(int) end];
@@ -333,7 +333,7 @@ job_results_end(const pg_uuid_t *tenant, const JobRef &job, Datum headers, JobEn
 	const bool has_failed = end == JobEnd::exhausted || end == JobEnd::failed;
 
 	/* a replacement may carry the same results on */
-	if (headers == 0 || is_replacement(end) || !OidIsValid(table_oid(Table::results)))
+	if (headers == 0 || is_replacement(end))
 		return;
 
 	Jsonb *object = DatumGetJsonbP(headers);
@@ -407,8 +407,7 @@ job_end_dead(const QueueRow *queue, TupleTableSlot *letter, JobEnd end)
 		return;
 	if (end == JobEnd::cancelled)
 		history_add_letter(queue, letter, name_of(end));
-	if (end != JobEnd::redriven)
-		type_note_discarded(queue, letter);
+	type_note_discarded(queue, letter);
 	conclude(queue, uuid_from_datum(slot_datum(letter, dead_col_message_id)), end, false, dead_flow(letter));
 }
 
@@ -420,8 +419,6 @@ jobs_end_all(const QueueRow *queue, JobEnd end)
 	type_note_forget(queue->queue_id, end == JobEnd::dropped ? Forget::everything : Forget::streaks);
 	ereport(DEBUG1, (errmsg_internal("queen: all jobs of queue \"%s\" have ended: %s", queue->name, name_of(end))));
 	job_end_announce(own_install_id(), nullptr);
-	if (tables_are_before_1_3())
-		return;
 
 	IndexScan links;
 

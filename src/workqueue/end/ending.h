@@ -24,8 +24,7 @@ enum class JobEnd
 	exhausted, /* this and the next one leave a dead letter */
 	failed,
 	expired,
-	deleted,  /* of a dead letter; this and the following ones leave no history */
-	redriven, /* it goes on under another id */
+	deleted, /* of a dead letter; this and the following ones leave no history */
 	erased,
 	purged,
 	dropped,

@@ -93,7 +93,7 @@ void history_add_cancelled(const QueueRow *queue, const MessageRow *row);
  */
 void history_add_unreported(const QueueRow *queue, const MessageRow *row, int32 deliveries);
 
-/* ---- reading, also on a standby; the tables must not be older than 1.2 ---- */
+/* ---- reading, also on a standby ---- */
 
 /* Open a scan by (message_id), for finished_find, or by (queue_id, state, finished_at, message_id). */
 void finished_open_by_id(IndexScan *scan, Snapshot snapshot, LOCKMODE mode = AccessShareLock);

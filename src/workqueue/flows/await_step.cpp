@@ -273,7 +273,7 @@ queen_await_step(PG_FUNCTION_ARGS)
 
 	const int32 failure = json_option_count(options[opt_failure], "failure", max_steps, 0);
 	const bool waits = json_option_flag(options[opt_wait], true) && failure == 0;
-	const bool wakes_on_any = option_wakes_on_any(options[opt_wake_on], step_watch_options().wakes_on_any);
+	const bool wakes_on_any = json_option_choice(options[opt_wake_on], "wake_on", {"any", "step"}) == 0;
 
 	all.append(wait_of(running.step, fcinfo->args[3], options[opt_sleep], options[opt_round], waits));
 	add_other_waits(&all, json_field_jsonb(options[opt_also]));

@@ -6,10 +6,10 @@
  */
 #include <algorithm>
 #include <tuple>
-#include <utility>
 
 #include "message/arguments.h"
 #include "queue/node.h"
+#include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
 #include "server/memory/row_context.h"
@@ -140,12 +140,6 @@ add_jobs(FunctionCallInfo fcinfo, const FlowPlan &plan, bool are_children, Memor
 	}
 }
 
-bool
-leaves_needs_behind(const PlannedJob &job)
-{
-	return job.is_dropped && job.need_count > 0;
-}
-
 /*
  * Leave out the parts that have a duplicate, and return whether there are any. A job of this call counts as the original
  * only if it is sure to stay, so those that duplicate earlier jobs go first.
@@ -168,7 +162,7 @@ leave_out_duplicates(const FlowPlan &plan)
 	for (int pass = 0; pass < 2 && !found; pass++)
 		for (const PlannedJob &job : plan.jobs)
 		{
-			if (!leaves_needs_behind(job) || job.part->is_left_out)
+			if (!job.is_dropped || job.need_count == 0 || job.part->is_left_out)
 				continue;
 			if (const Original *original = originals.find(job.job.id);
 				original == nullptr || (pass == 1 && original->part != job.part && !original->part->is_left_out))
@@ -200,17 +194,6 @@ add_jobs_without_duplicates(FunctionCallInfo fcinfo, const FlowPlan &plan, Memor
 	for (PlannedJob &job : plan.jobs)
 		if (job.part->is_left_out)
 			job.is_duplicate = job.is_dropped = true;
-}
-
-void
-warn_of_needs_left_behind(const FlowPlan &plan)
-{
-	static constinit bool has_warned = false;
-
-	if (std::ranges::any_of(plan.jobs, leaves_needs_behind) && !std::exchange(has_warned, true))
-		ereport(WARNING, (errcode(ERRCODE_WARNING),
-						  errmsg("a job was dropped as a duplicate, but those that it needs were enqueued again"),
-						  errhint("To drop them too, pass the option \"duplicates\": \"flow\".")));
 }
 
 /* of_parent is the link that each job gets, or null. */
@@ -278,12 +261,10 @@ queen_enqueue_flow(PG_FUNCTION_ARGS)
 	json_object_read(json_field_jsonb(fcinfo->args[1]), "options", option_fields, &duplicates, "option");
 	InitMaterializedSRF(fcinfo, 0);
 
-	const bool drops_whole_flows = option_drops_whole_flows(duplicates, step_watch_options().drops_whole_flows);
+	const bool drops_whole_flows = json_option_choice(duplicates, "duplicates", {"flow", "job"}) == 0;
 	const FlowPlan plan = flow_plan_read(fcinfo->args[0], nullptr);
 
 	add_flow(fcinfo, plan, nullptr, drops_whole_flows);
-	if (duplicates.isnull && !drops_whole_flows)
-		warn_of_needs_left_behind(plan);
 	return (Datum) 0;
 }
 
@@ -307,8 +288,7 @@ queen_enqueue_children(PG_FUNCTION_ARGS)
 	const JobLink link = {running.job,
 						  running.step,
 						  {},
-						  on_failure.isnull ? step_watch_options().children_are_strict
-											: on_failure_is_strict(json_field_name(on_failure, "on_failure"))};
+						  on_failure.isnull || on_failure_is_strict(json_field_name(on_failure, "on_failure"))};
 	const FlowPlan plan = flow_plan_read(fcinfo->args[3], running.reader.queue.name);
 	JobStep step = step_new(running.job, running.step, StepKind::children);
 

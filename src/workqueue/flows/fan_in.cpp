@@ -106,8 +106,6 @@ fan_in_task(core::Micros)
 	MarkedScan marked;
 
 	agenda_here()->has_job_news = is_pausing = false;
-	if (tables_are_before_1_3())
-		return due = core::never;
 	if (!try_to_lock({Table::job_news}))
 		return pause_for(max_news_delay);
 	marked_scan_begin(&marked, &mark);
@@ -149,9 +147,6 @@ fan_in_settle()
 	/* In a busy database there are always later news. Wait a little for those, which the earlier ones may have caused. */
 	constexpr int later_naps = 200;
 	constexpr int nap_ms = 2;
-
-	if (tables_are_before_1_3())
-		return;
 
 	const MarkKey mark = job_news_mark();
 	const TimestampTz began = GetCurrentTimestamp();

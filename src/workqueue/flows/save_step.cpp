@@ -3,6 +3,7 @@
  *
  * Raises. Locks, to the end of the transaction: the job's row, then the step. Runs in backends, at any isolation level.
  */
+#include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
 #include "workqueue/flows/running_job.h"
 #include "workqueue/flows/step_watch.h"
@@ -40,7 +41,7 @@ queen_save_step(PG_FUNCTION_ARGS)
 			step_watch_replay(running.job, running.step);
 		step.write(name.is_failure ? "failed" : "saved", result);
 		saved = step_insert_or_lock(&step);
-		running_job_go_on(&running, saved && json_option_flag(reset_attempts, step_watch_options().resets_attempts));
+		running_job_go_on(&running, saved && json_option_flag(reset_attempts, !name.is_failure));
 		if (saved && !name.is_failure)
 			step_watch_note_saved(running.job, running.step);
 	}

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "server/calls/json.h"
+#include "server/calls/json_fields.h"
 #include "workqueue/flows/running_job.h"
 
 namespace queen
@@ -80,18 +81,6 @@ insert_failure(StepWatch::Write *write)
 	write->xid = GetCurrentTransactionId();
 }
 
-void
-warn_of_unsaved_failure(const char *step)
-{
-	static constinit bool has_warned = false;
-
-	if (!std::exchange(has_warned, true))
-		ereport(WARNING,
-				(errcode(ERRCODE_WARNING),
-				 errmsg("the handler has caught an error of step \"%s\", which will run again after a wait", step),
-				 errhint("Declare the handler with the option \"defaults\": \"1.4\" or \"save_failures\": true.")));
-}
-
 const char *
 saved_text(Jsonb *failure, const char *key)
 {
@@ -136,22 +125,15 @@ step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg)
 void
 step_watch_check_wait(StepWatch *watch)
 {
-	static constinit bool has_warned = false;
-	const WriteAfterWait action = watch->options.write_after_wait;
-
-	if (action == WriteAfterWait::allow || !has_written_since_wait(watch))
-		return;
-	watch->has_refused = action == WriteAfterWait::refuse;
-	if (watch->has_refused || !std::exchange(has_warned, true))
-		ereport(watch->has_refused ? ERROR : WARNING,
-				(errcode(watch->has_refused ? ERRCODE_INVALID_TRANSACTION_STATE : ERRCODE_WARNING),
+	watch->has_refused = has_written_since_wait(watch);
+	if (watch->has_refused)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_TRANSACTION_STATE),
 				 errmsg("the handler of queue \"%s\" has modified data after its job began to wait for \"%s\"",
 						watch->queue, step_name_shown(watch->awaited)),
-				 watch->has_refused
-					 ? errdetail("The call was rolled back.")
-					 : errdetail("That commits now, before the wait ends. \"defaults\": \"1.4\" would roll it back."),
+				 errdetail("The call was rolled back."),
 				 errhint("RETURN if the outcome of queen.await_step() is \"waiting\" or \"lost\". If the write is "
-						 "meant, declare the handler with the option \"write_after_wait\": \"allow\".")));
+						 "meant, make it before the wait, in a step.")));
 }
 
 bool
@@ -170,12 +152,6 @@ step_watch_is_final(const StepWatch *watch, ErrorData *error)
 			return true;
 		}
 	return watch->has_refused;
-}
-
-StepOptions
-step_watch_options()
-{
-	return current_watch != nullptr ? current_watch->options : StepOptions{};
 }
 
 bool
@@ -201,10 +177,6 @@ step_watch_go_on(const JobRef &job)
 		{
 			/* a block's steps are undone together, so a replay fails at the first */
 			if (std::exchange(last_error, write.error) == write.error || write.error == nullptr)
-				continue;
-			if (watch->options.warns_of_failures)
-				warn_of_unsaved_failure(write.name.base);
-			if (!watch->options.saves_failures)
 				continue;
 			write.name = next_failure_of(watch, job, write.name.base);
 			append_for_call(watch, &watch->failures, {job, write.name.base});

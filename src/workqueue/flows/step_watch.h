@@ -5,7 +5,6 @@
 #define QUEEN_WORKQUEUE_FLOWS_STEP_WATCH_H
 
 #include "server/memory/containers.h"
-#include "workqueue/flows/step_options.h"
 #include "workqueue/steps/step_names.h"
 #include "workqueue/steps/step_rows.h"
 
@@ -35,7 +34,6 @@ struct StepWatch
 	MemoryContext context;
 	const char *queue;
 	uint64 (*count_pushes)(); /* which write only at the commit */
-	StepOptions options;
 	TimestampTz began_at;
 	int nest_level;
 	LocalArray<Write> writes;
@@ -54,14 +52,13 @@ struct StepWatch
 /* Call fn(arg) with this watch. */
 void step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg);
 
-/* After a call for a single job: refuse or report a write after a wait. */
+/* After a call for a single job: refuse a write after a wait. */
 void step_watch_check_wait(StepWatch *watch);
 
 /* Would each retry of the call end in this error? Then its hint names the way out. */
 bool step_watch_is_final(const StepWatch *watch, ErrorData *error);
 
 /* The others are for the calls that a function makes, and do nothing outside a handler. */
-StepOptions step_watch_options();
 bool step_watch_is_of_queue(Name queue);
 
 /* The function goes on to a step or wait of its locked job: save the failures that it has caught. */

@@ -10,6 +10,7 @@
 
 #include "message/dead_letters.h"
 #include "message/headers.h"
+#include "message/type_header.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "server/processes/clock_history.h"
@@ -24,6 +25,8 @@
 
 namespace queen
 {
+
+constinit BareKeyHook bare_key_hook = nullptr;
 
 namespace
 {
@@ -185,6 +188,28 @@ claim(PutTarget *target, DuplicateJob action, WorkMessage *message, int patience
 	return refused;
 }
 
+/* Let a job hold "name:key" beside its bare key, unless another job holds that. */
+void
+adopt_bare_key(PutTarget *target, Name dedup_key, DuplicateJob action, const WorkMessage *message)
+{
+	const Name type =
+		memchr(dedup_key.data, ':', (Size) dedup_key.size) != nullptr ? type_in_headers(message->headers) : Name{};
+	KeyHolder holder;
+	JobKey key;
+
+	if (type.data == nullptr || !bare_key_hook(&target->queue, dedup_key, type, &key))
+		return;
+	key.hash = message->dedup_hash;
+	if (key_holder_lock(target, key, key_patience_unlimited, &holder))
+	{
+		key_holder_leave(target, &holder);
+		if (holder.key.id != key.id && !is_duplicate(target, &holder, action, message))
+			key_holder_replace(target, &holder, key);
+		key_holder_close(&holder);
+	}
+	CommandCounterIncrement();
+}
+
 } // namespace
 
 DuplicateJob
@@ -193,8 +218,6 @@ duplicate_job_argument(FunctionCallInfo fcinfo, int argno)
 	constexpr const char *names[] = {"drop", "replace", "error"};
 	const char *given;
 
-	if (argno >= PG_NARGS())
-		return DuplicateJob::drop;
 	if (PG_ARGISNULL(argno))
 		raise_null_argument("on_duplicate");
 	given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
@@ -228,7 +251,10 @@ work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMes
 	bool refused = false;
 
 	message->dedup_hash = dedup_hash_of(dedup_key);
-	if (!within_flush_timeout([&] { refused = claim(target, action, message); }))
+	if (!within_flush_timeout([&] {
+			adopt_bare_key(target, dedup_key, action, message);
+			refused = claim(target, action, message);
+		}))
 		raise_dedup_key_locked(dedup_key, target->queue.name);
 	if (refused && action == DuplicateJob::error)
 		ereport(ERROR,

@@ -16,6 +16,12 @@ enum class DuplicateJob
 	error,
 };
 
+struct JobKey;
+
+/* bare_key_find of jobs/bare_keys, which depends on this folder. Set by _PG_init. */
+using BareKeyHook = bool (*)(const QueueRow *queue, Name dedup_key, Name type, JobKey *found);
+extern BareKeyHook bare_key_hook;
+
 /* The argument on_duplicate. 22004, 22023. */
 DuplicateJob duplicate_job_argument(FunctionCallInfo fcinfo, int argno);
 

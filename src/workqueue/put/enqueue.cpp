@@ -199,8 +199,7 @@ void
 sort_index_entries(TableWriter *writer)
 {
 	index_writer_sort(writer, message_col_order + 1);
-	if (!tables_are_of_1_0())
-		index_writer_sort(writer, message_col_key_hash + 1);
+	index_writer_sort(writer, message_col_key_hash + 1);
 }
 
 /*

@@ -147,7 +147,7 @@ put_message(PutTarget *target, const WorkMessage *message)
 	Assert(target->shard >= 0 && target->shard < max_shards);
 	row.log_id = target->queue.log_id;
 	row.order = message->order != 0 ? message->order % keyed_orders : put_next_order(target);
-	if (message->headers != nullptr && !tables_are_of_1_0())
+	if (message->headers != nullptr)
 		row.key_hash = key_hash_of(key_of(message->headers));
 	if (row.key_hash != 0)
 		row.order += keyed_orders;

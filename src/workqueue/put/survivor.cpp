@@ -88,8 +88,6 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 		message_set_expiry(&row, merge_expiries(before, wanted));
 	if (before.chosen && !wanted.chosen && message_is_waiting(&row, target->now))
 		message_set_expiry(&row, {Max(row.expires_at, row.visible_at + ttl_default), false});
-	if (before.chosen != wanted.chosen && known_column_count(Table::messages) <= message_col_ttl_chosen)
-		job_note_add(row.log_id, uuid_from_datum(row.values[message_col_id]), JobNote::wanted);
 	row.priority = Max(row.priority, duplicate->priority);
 
 	const TimestampTz start = Max(target->now, duplicate->deliver_at);

@@ -1,5 +1,5 @@
 /*
- * result_rows.h: rows of queen.results. See README.md. All functions raise, and need the tables of version 1.4.
+ * result_rows.h: rows of queen.results. See README.md. All functions raise.
  */
 #ifndef QUEEN_WORKQUEUE_RESULTS_RESULT_ROWS_H
 #define QUEEN_WORKQUEUE_RESULTS_RESULT_ROWS_H

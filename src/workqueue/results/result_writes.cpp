@@ -357,10 +357,6 @@ results_write(const char *writes, const JobRef &job)
 {
 	ResultWriter writer = {*setting_tenant(), job};
 
-	if (!OidIsValid(table_oid(Table::results)))
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("results need version 1.4 of extension queen"), errhint("Run ALTER EXTENSION queen UPDATE.")));
 	apply_writes(&writer, varlena_bytes(DirectFunctionCall1(json_in, CStringGetDatum(writes))));
 }
 

@@ -25,13 +25,17 @@ form_of(FunctionCallInfo fcinfo)
 	return TupleDescAttr(columns, 0)->atttypid == UUIDOID ? DeliveryForm::json : DeliveryForm::delivery;
 }
 
-void
+/* Returns the job's first id. */
+core::Uuid
 put_headers(WorkerDeliveries *worker, const core::Uuid &id, Datum stored)
 {
 	JsonWriter *out = worker->out;
 
 	if (const Name type = type_as_sole_header(stored); type.data != nullptr && worker->has_bare_types)
-		return out->string("type", {type.data, (Size) type.size});
+	{
+		out->string("type", {type.data, (Size) type.size});
+		return id;
+	}
 
 	Jsonb *headers = DatumGetJsonbP(stored);
 	const core::Uuid key = earlier_ids(id, JsonbPGetDatum(headers)).first;
@@ -39,6 +43,7 @@ put_headers(WorkerDeliveries *worker, const core::Uuid &id, Datum stored)
 	worker_delivery_json(worker, "headers", JsonbToCString(nullptr, &headers->root, (int) VARSIZE(headers)));
 	if (!(key == id))
 		out->uuid("idempotency_key", &key);
+	return key;
 }
 
 void
@@ -95,8 +100,11 @@ put_worker_delivery(WorkerDeliveries *worker, const QueueRow *queue, const Messa
 		worker_delivery_json(worker, "message", varlena_bytes(json));
 	else if (!row->nulls[message_col_payload])
 		out->base64("payload", varlena_bytes(row->values[message_col_payload]));
-	if (!row->nulls[message_col_headers])
-		put_headers(worker, id, row->values[message_col_headers]);
+
+	const core::Uuid first_id =
+		row->nulls[message_col_headers] ? id : put_headers(worker, id, row->values[message_col_headers]);
+
+	out->flag("before_update", worker_delivery_is_before_update(worker, first_id));
 	out->close('}');
 	message_json_free(row, json);
 }

@@ -46,18 +46,15 @@ message_spare_expiry_entry(MessageRow *row)
 	const bool by_id = ttl == ttl_default && late >= 0 && late <= id_expiry_slack;
 
 	row->values[message_col_expires_by_id] = BoolGetDatum(by_id);
-	row->nulls[message_col_expires_by_id] = known_column_count(Table::messages) <= message_col_expires_by_id ||
-											!(by_id || row->expires_at == expires_never);
+	row->nulls[message_col_expires_by_id] = !(by_id || row->expires_at == expires_never);
 }
 
 void
 expiry_index_scan_open(IndexScan *scan, const MessageTable *messages, Snapshot snapshot)
 {
-	/* the column is missing before version 1.2, and an update adds it after those of users */
-	const AttrNumber flag = get_attnum(RelationGetRelid(messages->table), "expires_by_id");
 	const LOCKMODE mode = messages->writing ? RowExclusiveLock : AccessShareLock;
-	Relation index =
-		open_partial_index(messages->table, {message_col_expires_at + 1}, {.tests = {{flag, IS_NULL}}}, mode);
+	Relation index = open_partial_index(messages->table, {message_col_expires_at + 1},
+										{.tests = {{message_col_expires_by_id + 1, IS_NULL}}}, mode);
 
 	index_scan_open_own(scan, messages->table, index, mode, snapshot);
 }
@@ -95,8 +92,6 @@ expired_scan_next(ExpiredScan *expired, MessageRow *row)
 			message_row_read(scan->slot, row);
 			return true;
 		}
-		if (known_column_count(Table::messages) <= message_col_expires_by_id)
-			return false;
 
 		Snapshot snapshot = scan->snapshot;
 

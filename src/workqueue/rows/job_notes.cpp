@@ -103,8 +103,6 @@ job_note_add(int64 log_id, const core::Uuid &id, JobNote note)
 {
 	IndexScan scan;
 
-	if (tables_are_of_1_0())
-		return;
 	scan_open(&scan);
 	if (may_have_keys(&scan, log_id))
 		(void) insert_note(&scan, log_id, id, note);
@@ -118,8 +116,6 @@ job_note_exists(int64 log_id, const core::Uuid &id, JobNote note)
 	IndexScan scan;
 	bool found;
 
-	if (tables_are_of_1_0())
-		return false;
 	scan_open(&scan);
 	found = index_scan_first(&scan, {log_id, &key});
 	index_scan_close(&scan);
@@ -243,7 +239,7 @@ job_note_claim(const MessageTable *messages, TupleTableSlot *message)
 {
 	const int64 log_id = slot_int8(message, message_col_log_id);
 
-	if (tables_are_of_1_0() || !may_have_notes(messages, message))
+	if (!may_have_notes(messages, message))
 		return JobClaim::none;
 
 	const core::Uuid id = uuid_from_datum(slot_datum(message, message_col_id));

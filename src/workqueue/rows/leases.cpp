@@ -38,7 +38,7 @@ void
 read_work_leases(LeaseSearch *search)
 {
 	Relation table = open_table(Table::messages, AccessShareLock);
-	const bool by_key = search->key != ledger::no_key && has_key_indexes();
+	const bool by_key = search->key != ledger::no_key;
 	IndexScan scan;
 
 	if (by_key)

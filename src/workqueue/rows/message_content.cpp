@@ -64,24 +64,12 @@ message_json_free(const MessageRow *row, Datum json)
 		pfree(DatumGetPointer(json));
 }
 
-PartColumns
-message_part_columns()
-{
-	return {message_col_id,
-			no_column,
-			message_col_message,
-			message_col_headers,
-			message_col_payload,
-			known_column_count(Table::messages) > message_col_message_text ? message_col_message_text : no_column};
-}
-
 void
 message_set_content(const MessageTable *messages, MessageRow *row, ValueForm form, Datum content)
 {
 	MessageColumn column = form == ValueForm::bytes ? message_col_payload : message_col_message;
 
-	if (form == ValueForm::text && known_column_count(Table::messages) > message_col_message_text &&
-		!column_has_readers(messages->table, message_col_message))
+	if (form == ValueForm::text && !column_has_readers(messages->table, message_col_message))
 		column = message_col_message_text;
 	else if (form == ValueForm::text)
 		content = JsonbPGetDatum(json_datum_to_jsonb(content));

@@ -22,10 +22,11 @@ Datum message_json(const MessageRow *row);
 /* Free a result of those functions if it was converted. */
 void message_json_free(const MessageRow *row, Datum json);
 
-/* For a filter on the table, which must be open. */
-PartColumns message_part_columns();
+/* For a filter on the table. */
+inline constexpr PartColumns message_parts = {message_col_id,	   no_column,			message_col_message,
+											  message_col_headers, message_col_payload, message_col_message_text};
 
-/* Replace a row's content. Text becomes jsonb if the table lacks its column, or if users may read the jsonb. */
+/* Replace a row's content. Text becomes jsonb if users may read the jsonb. */
 void message_set_content(const MessageTable *messages, MessageRow *row, ValueForm form, Datum content);
 
 } // namespace queen

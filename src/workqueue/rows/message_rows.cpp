@@ -22,7 +22,7 @@ static_assert(message_col_log_id == counted_col_log_id && message_col_order == c
 			  message_col_shard == counted_col_shard && message_col_state == counted_col_state &&
 			  message_col_delivered_at == counted_col_delivered_at && message_col_receipt == counted_col_receipt);
 
-/* Without the column ttl_chosen, a default that was renewed is known by its length: whole weeks and a microsecond. */
+/* In a row without ttl_chosen, a default that was renewed is known by its length: whole weeks and a microsecond. */
 constexpr int64 renewed_ttl_mark = 1;
 
 /* Change the counts of the row's shard. */
@@ -101,7 +101,7 @@ writer_of(MessageTable *messages)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(messages->context);
 
-		table_writer_open(&messages->writer, messages->table, known_column_count(Table::messages), false);
+		table_writer_open(&messages->writer, messages->table, message_cols, false);
 		messages->has_writer = true;
 		MemoryContextSwitchTo(caller);
 	}
@@ -225,7 +225,7 @@ work_admission_open(Admission *admission, const QueueRow *queue)
 void
 message_row_read(TupleTableSlot *slot, MessageRow *row)
 {
-	read_known_columns(Table::messages, slot, message_cols, row->values, row->nulls);
+	read_columns(slot, message_cols, row->values, row->nulls);
 	row->tid = slot->tts_tid;
 	row->tag = delivery_tag_read(row->values[message_col_delivery_tag], row->nulls[message_col_delivery_tag],
 								 !row->nulls[message_col_receipt]);
@@ -289,8 +289,6 @@ message_hidden_until(const MessageRow *row, int64 delay)
 void
 message_put_off(const QueueRow *queue, MessageRow *row, int64 delay)
 {
-	const TimestampTz enqueued_at = DatumGetTimestampTz(row->values[message_col_enqueued_at]);
-
 	row->in_flight = true;
 	/* after the clock was set back, the delay must not count from the future */
 	if (!row->nulls[message_col_delivered_at])
@@ -299,13 +297,7 @@ message_put_off(const QueueRow *queue, MessageRow *row, int64 delay)
 	row->visible_at = message_hidden_until(row, delay);
 	if (delay == 0 || expiry_of_row(queue, row).chosen)
 		return;
-
-	TimestampTz at = Max(row->expires_at, row->visible_at + ttl_default);
-
-	if (known_column_count(Table::messages) <= message_col_ttl_chosen)
-		at = enqueued_at + (at - enqueued_at + ttl_default - 1 - renewed_ttl_mark) / ttl_default * ttl_default +
-			 renewed_ttl_mark;
-	message_set_expiry(row, {at, false});
+	message_set_expiry(row, {Max(row->expires_at, row->visible_at + ttl_default), false});
 }
 
 void

@@ -37,11 +37,11 @@ enum MessageColumn : int
 	message_col_payload,
 	message_col_headers,
 	message_col_last_error,
-	message_col_key_hash,	  /* since version 1.1 */
-	message_col_message_text, /* this and the following ones since version 1.2; see message_content.h */
+	message_col_key_hash,
+	message_col_message_text, /* see message_content.h */
 	message_col_ttl_chosen,
 	message_col_expires_by_id,
-	message_col_delivery_tag, /* this and the following ones since version 1.3 */
+	message_col_delivery_tag,
 	message_col_dedup_hash,
 	message_col_flow,
 	message_col_awaited_step,
@@ -237,7 +237,7 @@ void message_delete(MessageTable *messages, const MessageRow *row, int64 queue_i
 void message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex index, Snapshot snapshot);
 void message_scan_start(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, int64 from);
 
-/* Open a scan of the in-flight messages that have a key, by log_id, key_hash and visible_at. Needs version 1.2. */
+/* Open a scan of the in-flight messages that have a key, by log_id, key_hash and visible_at. */
 void message_key_scan_open(IndexScan *scan, Relation table, Snapshot snapshot);
 
 /* Like message_scan_start with an upper bound, for the indexes on times. Does not visit dead entries after the bound. */

@@ -92,9 +92,9 @@ receipt_is_alive(const MessageRow *row, TupleTableSlot *slot, TimestampTz now, b
 {
 	if (message_is_leased(row, now))
 		return true;
-	/* nobody else can have had a row that this transaction has written; older tables cannot say that it was given back */
+	/* nobody else can have had a row that this transaction has written */
 	return !row->nulls[message_col_receipt] && row->tag.phase != DeliveryPhase::given_back &&
-		   (for_worker || (row_is_own(slot) && !tables_are_before_1_3()));
+		   (for_worker || row_is_own(slot));
 }
 
 static bool

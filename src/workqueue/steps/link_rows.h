@@ -1,5 +1,5 @@
 /*
- * link_rows.h: rows of queen.job_links. See ../flows/README.md. All functions raise, and need the tables of version 1.3.
+ * link_rows.h: rows of queen.job_links. See ../flows/README.md. All functions raise.
  */
 #ifndef QUEEN_WORKQUEUE_STEPS_LINK_ROWS_H
 #define QUEEN_WORKQUEUE_STEPS_LINK_ROWS_H

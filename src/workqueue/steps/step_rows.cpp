@@ -135,19 +135,6 @@ step_look_up(const JobRef &job, const char *name, JobStep *step)
 }
 
 bool
-job_has_steps(const JobRef &job)
-{
-	IndexScan scan;
-
-	steps_open(&scan, AccessShareLock);
-
-	const bool found = index_scan_first(&scan, {job.queue_id, &job.id});
-
-	index_scan_close(&scan);
-	return found;
-}
-
-bool
 step_has_begun(const JobRef &job, const char *name)
 {
 	IndexScan scan;

@@ -1,5 +1,5 @@
 /*
- * step_rows.h: rows of queen.job_steps. See ../flows/README.md. All functions raise, and need the tables of version 1.3.
+ * step_rows.h: rows of queen.job_steps. See ../flows/README.md. All functions raise.
  */
 #ifndef QUEEN_WORKQUEUE_STEPS_STEP_ROWS_H
 #define QUEEN_WORKQUEUE_STEPS_STEP_ROWS_H
@@ -119,7 +119,6 @@ bool step_find(IndexScan *scan, const JobRef &job, const char *name, JobStep *st
 
 /* The same with a scan of its own. */
 bool step_look_up(const JobRef &job, const char *name, JobStep *step);
-bool job_has_steps(const JobRef &job);
 
 /* Has any transaction inserted it, even an open one? */
 bool step_has_begun(const JobRef &job, const char *name);

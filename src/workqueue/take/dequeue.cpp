@@ -1,7 +1,7 @@
 /*
  * dequeue.cpp: queen.dequeue and queen.dequeue_many.
  *
- * Raises. Locks: see take.cpp; completing waits for rows, as queen.acknowledge does. Runs in backends.
+ * Raises. Locks: see take.cpp; completing waits for rows, as queen.complete does. Runs in backends.
  */
 #include "queue/consumers.h"
 #include "server/calls/errors.h"

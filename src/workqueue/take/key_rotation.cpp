@@ -304,7 +304,7 @@ key_rotation_open(KeyRotation *rotation, MessageTable *messages, Admission *admi
 	rotation->searching = patience > 0;
 	rotation->patience = patience;
 	rotation->by_index = true;
-	if (tables_are_of_1_0() || marked_scan_peek(&key) == core::mark_nothing)
+	if (marked_scan_peek(&key) == core::mark_nothing)
 		return;
 	marked_scan_begin(&rotation->any, &key);
 	/* a queue without keys needs no scope */

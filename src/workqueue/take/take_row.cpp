@@ -129,9 +129,7 @@ record_timeout(const Take *take, MessageRow *row)
 int64
 key_in(TupleTableSlot *slot)
 {
-	return tables_are_of_1_0() || slot_attisnull(slot, message_col_key_hash + 1)
-			   ? ledger::no_key
-			   : slot_int8(slot, message_col_key_hash);
+	return slot_attisnull(slot, message_col_key_hash + 1) ? ledger::no_key : slot_int8(slot, message_col_key_hash);
 }
 
 } // namespace

@@ -125,7 +125,7 @@ take_marks_show_none(Oid install_id, int64 log_id, TimestampTz *until)
 			const MarkKey key = {install_id, log_id, priority, index};
 			const int64 from = marked_scan_peek(&key);
 
-			if (!mark_is_idle(now, index, from) && (index != MarkedIndex::keyed || !tables_are_of_1_0()))
+			if (!mark_is_idle(now, index, from))
 				return false;
 			if (index == MarkedIndex::in_flight)
 				next = Min(next, from);

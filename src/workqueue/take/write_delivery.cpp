@@ -63,7 +63,7 @@ update_with_tag_last(Take *take, const MessageRow *before, MessageRow *row)
 bool
 write_delivery(Take *take, TupleTableSlot *slot, const MessageRow *before, MessageRow *row)
 {
-	const bool is_tagged = row->tag.worker != 0 && known_column_count(Table::messages) > message_col_delivery_tag;
+	const bool is_tagged = row->tag.worker != 0;
 	const bool spares = updates_spare_content(slot, before, is_tagged ? 2 : 1);
 
 	if (!spares && bulk_may_move(take, slot, before, row))

@@ -1,4 +1,4 @@
-"""django_app.py store|work: leaves tasks of each kind in the queue "stored", or runs them and prints what they get."""
+"""django_app.py store|resend|work: fills the queue "stored", repeats a dedup key, or prints what the tasks get."""
 import datetime
 import os
 import sys
@@ -41,6 +41,8 @@ if IS_STORING:
     note.enqueue("inexact", "\0", 1e300)
     note.using(priority=9, key="ann", dedup_key="once", headers={"shop": "north"}).enqueue("options")
     note.using(run_after=datetime.datetime(2999, 1, 1, tzinfo=datetime.timezone.utc)).enqueue("scheduled")
+elif sys.argv[1] == "resend":
+    note.using(dedup_key="once").enqueue("duplicate")
 else:
     work()
     with connection.cursor() as cursor:

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# rails_app.rb store|work: leaves jobs of each kind in the queue "stored", or runs them and prints what they get.
+# rails_app.rb store|resend|work: fills the queue "stored", repeats a dedup key, or prints what the jobs get.
 ENV["DATABASE_URL"] = "postgresql:///#{ENV.fetch('PGDATABASE')}"
 require "logger"
 require "rails"
@@ -34,6 +34,10 @@ class NoteJob < ActiveJob::Base
   end
 end
 
+if ARGV.first == "resend"
+  NoteJob.set(dedup_key: "once").perform_later("duplicate")
+  exit
+end
 %w[retried dead].each { |kind| NoteJob.perform_later(kind) } if STORING
 Queen::Worker.new(queues: ["stored"], concurrency: 1, burst: true).run
 if STORING

@@ -26,12 +26,11 @@ CREATE FUNCTION message(name text) RETURNS jsonb RETURN CASE :'language'
     WHEN 'rails' THEN jsonb_build_object('job_class', 'FulfilJob', 'arguments', ARRAY[name])
     ELSE to_jsonb(name) END;
 
--- Each order gets a signal before its job has begun. The kind "again" waits twice for one name, which needs the update.
+-- Each order gets a signal before its job has begun. The kind "again" waits twice for one name.
 CREATE PROCEDURE place(batch text) LANGUAGE sql AS $$
     INSERT INTO orders
     SELECT name, batch, kind, queen.enqueue('orders', message(name))
-    FROM unnest('{signal, sleep, children, again}'::text[]) kind, concat(kind, ' ', batch) name
-    WHERE kind <> 'again' OR batch NOT LIKE '%before the update';
+    FROM unnest('{signal, sleep, children, again}'::text[]) kind, concat(kind, ' ', batch) name;
     SELECT queen.signal_job('orders', job, 'early#2', samples()) FROM orders WHERE orders.batch = $1;
 $$;
 
@@ -41,8 +40,7 @@ CREATE VIEW jobs AS SELECT name, batch, kind, job, state, last_error FROM orders
 CREATE TABLE held (name text, message_id uuid, receipt uuid);
 CREATE PROCEDURE check_waiting() LANGUAGE plpgsql AS $$
 DECLARE
-    wrong text := (SELECT string_agg(jobs::text, E'\n') FROM jobs
-                   WHERE state <> 'waiting' AND NOT (state = 'completed' AND batch = 'before the update'));
+    wrong text := (SELECT string_agg(jobs::text, E'\n') FROM jobs WHERE state <> 'waiting');
     part queen.delivery;
 BEGIN
     ASSERT wrong IS NULL, E'these jobs do not wait:\n' || wrong;

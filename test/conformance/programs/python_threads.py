@@ -22,7 +22,7 @@ def perform(job, message, new_child):
 
     if not is_flow(name := message["name"]):
         return call(message)
-    job.step("first", lambda: call(message))
+    job.step("first", lambda: call(message), transaction=False)  # in Django, a failover would undo and repeat it
     job.children("children", [new_child({"name": f"{name}-child{n}"}) for n in (1, 2)])
     job.sleep("rest", 1)
     call({"name": f"{name}-last"})

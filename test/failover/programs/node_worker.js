@@ -4,7 +4,7 @@ const { Worker } = require('pg-queen');
 
 // No connection is kept, so none is broken after the failover.
 const pool = new Pool({ maxUses: 1 });
-const worker = new Worker({ defaults: '1.4' });
+const worker = new Worker();
 
 // Resolves when the test lets the handler go on.
 const reach = (order, point, { attempt }) => new Promise((resolve, reject) => {

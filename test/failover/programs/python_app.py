@@ -5,7 +5,7 @@ from harness import BOOK, reach
 
 import pg_queen
 
-app = pg_queen.App(defaults="1.4")
+app = pg_queen.App()
 
 
 def connect():

@@ -17,7 +17,6 @@ class App < Rails::Application
   config.logger = Logger.new($stderr)
   config.log_level = :warn
   config.active_job.queue_adapter = :queen
-  config.queen.defaults = "1.4"
 end
 App.initialize!
 

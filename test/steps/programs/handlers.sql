@@ -194,6 +194,6 @@ RETURN (SELECT count(*) FROM queen.enqueue_flow(jsonb_build_array(
     jsonb_build_object('queue', 'part', 'message', message, 'name', 'part'),
     jsonb_build_object('queue', 'checkout', 'message', message, 'needs', '["part"]'::jsonb, 'dedup_key', message))));
 
-SELECT queen.declare_handler(proname, oid, options => '{"defaults": "1.4", "role": "worker"}')
+SELECT queen.declare_handler(proname, oid, options => '{"role": "worker"}')
 FROM pg_proc WHERE pronamespace = 'handlers'::regnamespace;
-SELECT queen.declare_handler('events', 'handlers.credit(jsonb)', 'billing', '{"defaults": "1.4", "role": "worker"}');
+SELECT queen.declare_handler('events', 'handlers.credit(jsonb)', 'billing', '{"role": "worker"}');

@@ -4,8 +4,8 @@ const { Pool } = require('pg');
 const { Queen, Worker } = require('pg-queen');
 
 const pool = new Pool();
-const queen = new Queen(pool, { defaults: '1.4' });
-const worker = new Worker({ defaults: '1.4' });
+const queen = new Queen(pool);
+const worker = new Worker();
 
 class Unavailable extends Error {
   name = 'Unavailable';

@@ -14,7 +14,7 @@ from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 import pg_queen.aio
 from pg_queen import NewJob
 
-app = pg_queen.App(defaults="1.4")
+app = pg_queen.App()
 Session = async_sessionmaker(create_async_engine("postgresql+psycopg://"))
 DAY = 86400
 

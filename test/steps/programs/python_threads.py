@@ -13,7 +13,7 @@ from sqlalchemy.orm import sessionmaker
 import pg_queen
 from pg_queen import NewJob
 
-app = pg_queen.App(defaults="1.4")
+app = pg_queen.App()
 Session = sessionmaker(create_engine("postgresql+psycopg2://"))
 DAY = 86400
 

@@ -104,14 +104,11 @@ add_causes(Data &part, Request &request, const DeadSelection &selection, int max
 		if (cause["cause"].is_null())
 			row["url"] = page_of(selection).with("causes", "all");
 	}
-	is_partial |= request.db().is_before_1_2() && total == queries::most_listed_dead;
 	part["total"] = human_count(total) + (is_partial ? "+" : "");
 	part["tone"] = "dead";
 	part["has_causes"] = total > 0;
 	part["is_partial"] = is_partial;
-	part["count_all"] = max_examined < INT32_MAX && !request.db().is_before_1_2()
-							? Data(page_of(selection).with("causes", "all"))
-							: Data();
+	part["count_all"] = max_examined < INT32_MAX ? Data(page_of(selection).with("causes", "all")) : Data();
 	return total;
 }
 
@@ -126,7 +123,6 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 			.append(queries::brief_content(request.db()))
 			.sql(" ")
 			.append(selection.page(request.db(), request.text("after"), letters_per_page + 1)));
-	const bool can_correct = !request.db().is_before_1_2();
 
 	for (int i = 0; i < letters.size(); i++)
 	{
@@ -153,9 +149,7 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 			 {"type", letter["type"]},
 			 {"arguments", letter["_arguments"]},
 			 {"retry", request.action("retry-dead", {{"queue", selection.queue}, {"id", id}})},
-			 {"correct", can_correct || !letter["consumer_group"].is_null()
-							 ? request.action("correct", {{"queue", selection.queue}, {"id", id}})
-							 : Data()},
+			 {"correct", request.action("correct", {{"queue", selection.queue}, {"id", id}})},
 			 {"discard", request.action("discard-dead", {{"queue", selection.queue}, {"id", id}})}});
 	}
 	for (const auto &[field, action] : {std::pair("to_retry", "retry-dead"), std::pair("to_discard", "discard-dead")})
@@ -191,7 +185,7 @@ show_queue(Request &request, const std::string &queue)
 								 {"without", request.url.with(name, {}).with("after", {})}});
 	/* without the right, or the queue, there is nothing to show */
 	needing_right("reader", [&] {
-		request.db().run(Statement("SELECT FROM queen.list_dead(").value(queue).sql(", max_rows => 1)"));
+		request.db().run(Statement("SELECT FROM queen.search_dead(").value(queue).sql(", max_rows => 1)"));
 	});
 	request.part(data["grouped"], [&](Data &part) {
 		has_letters = add_causes(part, request, selection, wants_all ? most_causes : causes_of_one_queue,

@@ -79,8 +79,6 @@ flows_page(Request &request)
 	std::map<std::string, std::int64_t> queues;
 	Data data = {{"queue", queue}};
 
-	if (!request.part(data["version"], [&](Data &) { request.db().require_1_3("listing flows"); }))
-		return Response::page("flows", "Flows", std::move(data));
 	if (queue)
 		queues[*queue] = 0;
 	else

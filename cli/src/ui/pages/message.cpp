@@ -337,7 +337,7 @@ message_page(Request &request)
 			data["found"][found->result.column_name(i)] = row[i];
 	data["noun"] = is_job ? "Job" : "Message";
 	data["short_id"] = short_id(row["message_id"].text());
-	if (is_job && !row["type"].is_null() && !request.db().is_before_1_3())
+	if (is_job && !row["type"].is_null())
 		data["type_page"] = Url("/type", {{"queue", queue}, {"name", row["type"].text()}});
 	data["siblings"] =
 		Url("/messages", {{"queue", queue}, {is_job ? "key" : "partition", row[is_job ? "key" : "partition"].text()}});

@@ -180,9 +180,9 @@ Search::collected_counts(Data &data)
 	for (const char *state : {"scheduled", "ready", "running", "retrying", "dead", "retained"})
 		if (!sums[0][state].is_null())
 			counts[state] = sums[0][state].integer();
-	if (db_.is_before_1_3() || !sums[0]["may_wait"].boolean())
+	if (!sums[0]["may_wait"].boolean())
 		counts["waiting"] = 0;
-	else if (counts.contains("ready") && request_.has_right("stat_queue_states", queue_))
+	else if (counts.contains("ready") && request_.has_right("list_queue_stats", queue_))
 		counts["waiting"] = count_waiting(db_, queue_);
 	data["collected_at"] = sums[0]["collected_at"];
 	return counts;
@@ -217,7 +217,7 @@ Search::fill_tabs(Data &data)
 					{"current", current == state},
 					{"count", count ? human_count(*count) : ""}};
 
-		if (current != state && (!applies || (is_rare && count == 0) || (state == "waiting" && db_.is_before_1_3())))
+		if (current != state && (!applies || (is_rare && count == 0)))
 			continue;
 		state[0] = static_cast<char>(std::toupper(state[0]));
 		tab["label"] = state;
@@ -433,7 +433,7 @@ Search::fill_causes(Data &cards) const
 	const OptionalText state = request_.text("state");
 	const auto narrows = [&](const char *name) { return name != std::string_view("type") && request_.text(name); };
 
-	if (db_.is_before_1_3() || !state || request_.text("after") || std::ranges::any_of(filters, narrows))
+	if (!state || request_.text("after") || std::ranges::any_of(filters, narrows))
 		return;
 	if (queue_ && !queues_[0].is_log)
 		for (const char *failed : {"retrying", due_states, "scheduled", "dead"})
@@ -467,8 +467,6 @@ messages_page(Request &request)
 		data["form"][name] = Data::exact(request.text(name).value_or(""));
 	data["form"]["queue"] = Data::exact(queue.value_or(""));
 	request.part(data["list"], [&](Data &list) {
-		request.db().require_1_2("Searching messages");
-
 		Search search(request);
 
 		search.fill_rows(list);
@@ -483,7 +481,7 @@ messages_page(Request &request)
 	Data ignored;
 
 	/* a consumer may not read the statistics */
-	if (!request.db().is_before_1_3() && request.has_right("stat_job_types", queue))
+	if (request.has_right("stat_job_types", queue))
 		request.part(ignored, [&](Data &) {
 			for (const Row row :
 				 job_types(request.db(), {.queue = queue, .order_by = "completed", .max_rows = page_rows}))

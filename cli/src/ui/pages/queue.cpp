@@ -11,7 +11,6 @@
 #include "output/shell.h"
 #include "output/units.h"
 #include "output/values.h"
-#include "queries/messages.h"
 #include "ui/figures.h"
 #include "ui/findings.h"
 #include "ui/history.h"
@@ -89,17 +88,9 @@ QueuePage::add_rows(Data &part, const char *list, const Result &rows, const std:
 void
 QueuePage::count_now(Data &data)
 {
-	const Result counts = db_.run(
-		db_.is_before_1_2()
-			? Statement(
-				  "SELECT unnest('{ready,running}'::text[]) AS state, unnest(ARRAY[sum(ready), sum(in_flight)]) AS count "
-				  "FROM queen.count_messages(")
-				  .value(name_)
-				  .sql(")")
-			: Statement("SELECT * FROM queen.count_jobs(")
-				  .value(name_)
-				  .named("state", queries::with_waiting(db_, name_, "ready, running, scheduled, retrying, dead"))
-				  .sql(")"));
+	const Result counts = db_.run(Statement("SELECT * FROM queen.count_jobs(")
+									  .value(name_)
+									  .sql(", 'ready, running, scheduled, retrying, dead, waiting')"));
 
 	for (const Row row : counts)
 		if (row["state"].view() == "waiting")
@@ -123,7 +114,7 @@ void
 QueuePage::add_groups(Data &part)
 {
 	const Result groups =
-		has_statistics_ && !queue_["collected_at"].is_null()
+		!queue_["collected_at"].is_null()
 			? queries::groups_of(db_, name_, rows_of("groups") + 1)
 			: db_.run(
 				  Statement(
@@ -139,7 +130,7 @@ QueuePage::add_groups(Data &part)
 		const Data toggle = request_.action(is_paused ? "resume" : "pause", {{"queue", name_}, {"group", group}});
 
 		return {{"group", group},
-				{"charts_url", has_statistics_ ? request_.url.with("group", group).text() + "#charts" : ""},
+				{"charts_url", request_.url.with("group", group).text() + "#charts"},
 				{"is_paused", is_paused},
 				{"is_unused", row["unused"].boolean()},
 				{"is_unattended", row["ready"].integer() > 0 && row["consumers"].view() == "0"},
@@ -149,8 +140,7 @@ QueuePage::add_groups(Data &part)
 				{"oldest", age_of(row["oldest_ready_age"])},
 				{"completed", count_of(row["completed"])},
 				{"workers", count_of(row["consumers"])},
-				{"move",
-				 db_.is_before_1_2() ? Data() : request_.action("move-group", {{"queue", name_}, {"group", group}})},
+				{"move", request_.action("move-group", {{"queue", name_}, {"group", group}})},
 				/* While the queue is paused, the statistics do not tell whether the group is. */
 				{"toggle", queue_["paused"].boolean() ? Data() : toggle}};
 	});
@@ -159,21 +149,13 @@ QueuePage::add_groups(Data &part)
 void
 QueuePage::add_blocked(Data &part)
 {
-	const int max_rows = rows_of("blocked") + 1;
-	const Result blocked = db_.is_before_1_2() ? db_.run(Statement("SELECT * FROM queen.stat_blocked() WHERE tenant = ")
-															 .sql(queries::own_tenant)
-															 .sql(" AND queue = ")
-															 .value(name_)
-															 .sql(" LIMIT ")
-															 .value(max_rows))
-											   : queries::blocked_of(db_, name_, max_rows);
+	const Result blocked = queries::blocked_of(db_, name_, rows_of("blocked") + 1);
 
-	part["is_sample"] =
-		!db_.is_before_1_2() && queue_["partitions"].integer() * queue_["consumer_groups"].integer() > fully_searched;
+	part["is_sample"] = queue_["partitions"].integer() * queue_["consumer_groups"].integer() > fully_searched;
 	add_rows(part, "blocked", blocked, [&](Row row) -> Data {
 		const OptionalText partition = row["partition"].optional();
 		const OptionalText group = row["consumer_group"].optional();
-		const bool can_skip = row["reason"].view() == "retry delay" && !db_.is_before_1_2();
+		const bool can_skip = row["reason"].view() == "retry delay";
 
 		return {{"partition", partition},
 				{"url",
@@ -187,9 +169,7 @@ QueuePage::add_blocked(Data &part)
 				{"attempts", row["attempts"]},
 				{"error", row["error"]},
 				{"until", time_of(row["blocked_until"])},
-				{"retry", can_skip && !db_.is_before_1_4()
-							  ? request_.action("retry-blocked", {{"queue", name_}, {"group", group}})
-							  : Data()},
+				{"retry", can_skip ? request_.action("retry-blocked", {{"queue", name_}, {"group", group}}) : Data()},
 				{"skip", can_skip ? request_.action("skip", {{"queue", name_},
 															 {"group", group},
 															 {"partition", partition},
@@ -250,19 +230,13 @@ QueuePage::add_types(Data &part)
 void
 QueuePage::add_options(Data &part)
 {
-	Statement options("SELECT o.key, o.value, o.source FROM ");
+	const Result options =
+		db_.run(Statement("SELECT o.key, o.value #>> '{}' AS value, nullif(o.source, 'server') AS source "
+						  "FROM queen.describe_queues(")
+					.value(name_)
+					.sql(") q, queen.list_options(q.queue) o (key) ORDER BY o.key COLLATE \"C\""));
 
-	if (db_.is_before_1_2())
-		options.sql("queen.list_queues() q");
-	else
-		options.sql("queen.describe_queues(").value(name_).sql(") q");
-	if (db_.is_before_1_3())
-		options.sql(", LATERAL (SELECT *, NULL FROM jsonb_each_text(q.options))");
-	else
-		options.sql(
-			", LATERAL (SELECT name, value #>> '{}', nullif(source, 'server') FROM queen.list_options(q.queue))");
-	for (const Row row : db_.run(
-			 options.sql(" o (key, value, source) WHERE q.queue = ").value(name_).sql(" ORDER BY o.key COLLATE \"C\"")))
+	for (const Row row : options)
 	{
 		const std::string_view value = row["value"].view();
 		const bool is_time = value.size() >= 8 && value[2] == ':' && value[5] == ':';
@@ -301,7 +275,7 @@ QueuePage::data(const Period &period)
 		request_.part(data["counting"], [&](Data &) { count_now(data); });
 	else if (has_statistics_ && may_have_waiting(queue_))
 		data["waiting"] = waiting_counter(name_, queries::count_waiting(db_, name_));
-	if (is_log_ && (has_statistics_ || db_.is_before_1_2()))
+	if (is_log_ && has_statistics_)
 	{
 		part("groups", &QueuePage::add_groups);
 		part("blocked", &QueuePage::add_blocked);
@@ -312,7 +286,7 @@ QueuePage::data(const Period &period)
 
 	request_.part(data["attention"], [&](Data &into) { add_findings(into, request_, name_); });
 	request_.part(data["history"], [&](Data &into) { add_history(into, period); });
-	if (!is_log_ && !db_.is_before_1_3())
+	if (!is_log_)
 		part("types", &QueuePage::add_types);
 	part("sessions", &QueuePage::add_workers);
 	part("limits", &QueuePage::add_limits);

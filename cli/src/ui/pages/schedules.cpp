@@ -55,21 +55,18 @@ find_rules(Request &request, const OptionalText &queue)
 	const auto query = [&](const Statement &queues) {
 		return Statement("SELECT queue, timer_key, cron, timezone, next_at, last_at, last_error, ")
 			.append(queries::brief_content(request.db()))
-			.sql(request.db().is_before_1_4() ? Sql(", NULL AS outcome") : last_outcome)
+			.sql(last_outcome)
 			.sql(" FROM (SELECT queue FROM ")
 			.append(queues)
 			.sql(" WHERE queue COLLATE \"C\" >= ")
 			.value(after_queue.value_or(""))
-			.sql(" ORDER BY queue COLLATE \"C\") q, LATERAL (SELECT *")
-			.sql(request.db().is_before_1_2() ? Sql(", NULL::bytea AS payload FROM queen.list_crons(")
-											  : Sql(" FROM queen.list_cron_rules("))
-			.sql("queue, CASE WHEN queue = ")
+			.sql(" ORDER BY queue COLLATE \"C\") q, queen.list_cron_rules(queue, CASE WHEN queue = ")
 			.value(after_queue.value_or(""))
 			.sql(" THEN ")
 			.value_or_null(request.text("rules_after"))
 			.sql(" END, ")
 			.value(rows_per_page + 1)
-			.sql(")) r ORDER BY queue COLLATE \"C\", timer_key COLLATE \"C\" LIMIT ")
+			.sql(") r ORDER BY queue COLLATE \"C\", timer_key COLLATE \"C\" LIMIT ")
 			.value(rows_per_page + 1);
 	};
 
@@ -90,7 +87,6 @@ add_rules(Data &part, Request &request, const OptionalText &queue)
 		const std::string name = rule["queue"].text();
 		const std::string key = rule["timer_key"].text();
 		const bool is_paused = rule["next_at"].is_null();
-		const bool has_runs = !request.db().is_before_1_4();
 		const auto action = [&](const char *what) { return request.action(what, {{"queue", name}, {"timer", key}}); };
 
 		part["rows"].add({{"name", name},
@@ -102,12 +98,12 @@ add_rules(Data &part, Request &request, const OptionalText &queue)
 						  {"last", time_of(rule["last_at"])},
 						  {"outcome", rule["outcome"]},
 						  {"tone", tone_of(rule["outcome"].view())},
-						  {"runs_url", has_runs ? Data(Url("/cron", {{"queue", name}, {"key", key}})) : Data()},
+						  {"runs_url", Url("/cron", {{"queue", name}, {"key", key}})},
 						  {"error", rule["last_error"]},
 						  {"type", rule["type"]},
 						  {"arguments", rule["_arguments"]},
 						  {"run", is_paused ? Data() : action("run-cron")},
-						  {"toggle", has_runs ? action(is_paused ? "resume-cron" : "pause-cron") : Data()},
+						  {"toggle", action(is_paused ? "resume-cron" : "pause-cron")},
 						  {"remove", action("remove-cron")}});
 		if (i + 1 == rows_per_page && rules.size() > rows_per_page)
 			next = request.url.with("rules_queue", name).with("rules_after", key);
@@ -175,7 +171,7 @@ OptionalText
 add_timers(Data &part, Request &request, const std::string &queue, bool is_work, int max_rows)
 {
 	const OptionalText key = request.text("key");
-	const bool as_jobs = is_work && !key && !request.db().is_before_1_2();
+	const bool as_jobs = is_work && !key;
 	const Result timers =
 		request.db().run(timers_query(request.db(), queue, as_jobs, key, request.text("after"), max_rows + 1));
 
@@ -195,7 +191,6 @@ add_timers_of_one_queue(Data &part, Request &request, const std::string &queue)
 {
 	/* a queue may have timers before it exists */
 	const bool is_work =
-		!request.db().is_before_1_2() &&
 		!request.db()
 			 .run(Statement("SELECT FROM queen.describe_queues(").value(queue).sql(") WHERE kind = 'work'"))
 			 .empty();
@@ -214,7 +209,7 @@ add_timers_of_all_queues(Data &part, Request &request)
 		return Statement("SELECT queue, kind FROM ")
 			.sql(all)
 			.sql(" WHERE EXISTS (SELECT FROM queen.list_timers(queue, max_rows => 1))")
-			.sql(request.db().is_before_1_2() ? Sql("") : or_has_postponed_jobs)
+			.sql(or_has_postponed_jobs)
 			/* next_timer needs all nodes */
 			.sql(request.db().has_left_out_node ? Sql(" ORDER BY ") : Sql(" ORDER BY queen.next_timer(queue), "))
 			.sql("queue OFFSET ")

@@ -116,15 +116,10 @@ type_page(Request &request)
 		data["reset"] = time_of(found[0]["stats_reset"]);
 	}
 	request.part(data["history"], [&](Data &part) {
-		if (!request.db().is_before_1_4())
-		{
-			add_periods(part, request, period);
-			add_type_charts(part, request.db(), period, queue, name);
-		}
+		add_periods(part, request, period);
+		add_type_charts(part, request.db(), period, queue, name);
 		/* Memory has the minute under way, too, unless a crash has emptied it. */
-		if (!found.empty() &&
-			(request.db().is_before_1_4() ||
-			 (period.step_minutes == 1 && (part["rate_chart"].empty() || counts_for_an_hour(found[0])))))
+		if (!found.empty() && period.step_minutes == 1 && (part["rate_chart"].empty() || counts_for_an_hour(found[0])))
 			part["rate_chart"] = minute_chart(request.db(), found[0]);
 	});
 	for (const char *state : {"retrying", due_states, "scheduled", "dead"})

@@ -19,7 +19,6 @@ workers_page(Request &request)
 	Data data = {{"typed_queue", Data::exact(queue.value_or(""))}, {"is_detailed", true}};
 
 	request.part(data["list"], [&](Data &part) {
-		request.db().require_1_2("listing workers");
 		queries::needing_right("reader", [&] { add_worker_tables(part, request, queue, listed_workers); });
 	});
 	return Response::page("workers", "Workers", data);

@@ -3,9 +3,6 @@ import { Calls } from './calls';
 import { JOB, toJobInfo } from './job';
 import { cast, named, sql } from './statement';
 
-/** Version 1.2 refuses the state `waiting`. */
-const STATES = sql`concat('scheduled, ready, retrying',
-  CASE WHEN to_regproc('queen.await_step') IS NOT NULL THEN ', waiting' END)`;
 const WAITS_FOR_TIME = sql`(state <> 'waiting' OR wait_reason IN ('sleep', 'signal') AND wait_until IS NOT NULL)`;
 
 /** The statements that need the admin right. Only the helpers for tests use them. */
@@ -18,7 +15,7 @@ export class AdminCalls extends Calls {
       || await this.value(sql`SELECT 'timers' AS value FROM queen.list_timers(${queue}) LIMIT 1`);
     if (!exists) return [];
     const jobs = await this.values(sql`
-      SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, ${STATES}, max_rows => 10000${
+      SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, 'scheduled, ready, retrying, waiting', max_rows => 10000${
         named({ containing: cast(containing, 'jsonb') })}) job
       WHERE message_id IS NOT NULL AND ${onlyForTime ? WAITS_FOR_TIME : sql`true`}`);
     return jobs.map(toJobInfo);

@@ -1,4 +1,5 @@
-import { Calls } from './calls';
+import { isOlder, Outdated } from '../errors';
+import { Calls, type Extension } from './calls';
 import { IS_PROXY, routed } from './cluster';
 import type { Execute } from './database';
 import { sql, type Sql } from './statement';
@@ -22,9 +23,7 @@ export function leaseOf({ id, lease, committed }: Receipt): Sql {
 export interface Wait {
   name: string;
   timeout?: string;
-  options?: {
-    wait?: false; sleep?: true; after?: string; round?: number; failure?: number; also?: object[]; wake_on?: 'any';
-  };
+  options?: { wait?: false; sleep?: true; after?: string; round?: number; failure?: number; also?: object[] };
 }
 
 export interface Step {
@@ -49,11 +48,17 @@ export class ConsumerCalls extends Calls {
   }
 
   /** The version is null without the extension. */
-  async installation(): Promise<{ database?: string; version?: Text; proxy?: string }> {
+  async installation(extension: Extension = 'queen'): Promise<{ database?: string; version?: Text; proxy?: string }> {
     const [row] = await this.rows<{ database: string; version: Text; proxy: string }>(sql`
       SELECT current_database() AS database, ${IS_PROXY}::text AS proxy,
-        (SELECT extversion FROM pg_extension WHERE extname = 'queen') AS version`);
+        (SELECT extversion FROM pg_extension WHERE extname = ${extension}) AS version`);
     return row ?? {};
+  }
+
+  /** Throws an `Outdated` if the extension is older than this library. */
+  async checkVersion(extension?: Extension): Promise<void> {
+    const { version } = await this.installation(extension);
+    if (version && isOlder(version)) throw new Outdated(version, extension);
   }
 
   /** Sets nothing behind a pooler, which makes up the process id that it announces. */
@@ -69,14 +74,9 @@ export class ConsumerCalls extends Calls {
         AS value${this.guard}`) === 'true';
   }
 
-  async saveStep(receipt: Receipt, name: string, result: string | undefined, options: object): Promise<boolean> {
+  async saveStep(receipt: Receipt, name: string, result: string | undefined, failure?: number): Promise<boolean> {
     return await this.value(sql`SELECT queen.save_step(${receipt.id}::uuid, ${leaseOf(receipt)}, ${name},
-      ${result}::jsonb, ${JSON.stringify(options)}::jsonb)::text AS value${this.guard}`) === 'true';
-  }
-
-  async canLoadSteps(): Promise<boolean> {
-    return await this.value(sql`
-      SELECT has_function_privilege(to_regproc('queen.load_steps'), 'EXECUTE')::text AS value`) === 'true';
+      ${result}::jsonb, ${JSON.stringify({ failure })}::jsonb)::text AS value${this.guard}`) === 'true';
   }
 
   async loadSteps({ id, lease }: Receipt): Promise<LoadedSteps> {

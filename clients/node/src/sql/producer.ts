@@ -1,5 +1,4 @@
 import { checked, kindOf, textOf, warnOnce } from '../checks';
-import { warnOfTrap } from '../defaults';
 import { interval } from '../duration';
 import { toJson, type Encoded } from '../encoding';
 import { QueenError } from '../errors';
@@ -176,16 +175,9 @@ export class ProducerCalls extends Calls {
 
   /** A job that is dropped with the rest of its flow has an empty id. */
   async enqueueFlow(messages: Encoded[], jobs: ChildJob[], duplicates?: 'job' | 'flow'): Promise<string[]> {
-    const mayBeDropped = (job: ChildJob | undefined) => job?.dedupKey !== undefined && Boolean(job.needs?.length);
-    const options = duplicates === 'flow' && jobs.some(({ dedupKey }) => dedupKey !== undefined)
-      ? cast(JSON.stringify({ duplicates }), 'jsonb') : undefined;
-    const rows = (await this.values(sql`SELECT concat(message_id, ' ', duplicate) AS value
-      FROM ${this.schema}.enqueue_flow(${jobsJson(messages, jobs)}::jsonb${named({ options })})`))
-      .map((row) => row.split(' '));
-    if (!duplicates && rows.some(([, isDuplicate], i) => isDuplicate === 't' && mayBeDropped(jobs[i]))) {
-      warnOfTrap("duplicates: 'flow'", 'a flow job was dropped as a duplicate, but those that it needs were added');
-    }
-    return rows.map(([id = '']) => id);
+    const options = cast(duplicates && JSON.stringify({ duplicates }), 'jsonb');
+    return this.values(sql`SELECT concat(message_id) AS value
+      FROM ${this.schema}.enqueue_flow(${jobsJson(messages, jobs)}::jsonb${named({ options })})`);
   }
 
   async enqueueChildren(parent: Receipt, step: string, messages: Encoded[], jobs: ChildJob[], onFailure?: OnFailure) {

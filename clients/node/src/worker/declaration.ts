@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import { seal } from '../codec';
 import { SECOND } from '../duration';
 import { encode, toJson } from '../encoding';
-import { codeOf, messageOf, QueenError, translate } from '../errors';
+import { messageOf, QueenError, translate } from '../errors';
 import { typedHeaders } from '../job-type';
 import { cronJobOptions, headersJson, keyField } from '../sql/producer';
 import type { Codec, CronOptions } from '../types';
@@ -47,7 +47,7 @@ export function declarationOf(sources: Source[], rest: object = {}): string {
     defaults: 'standard',
     sources: sources.map(({ queue, group, start, retries, queueOptions }) => ({
       queue, group, start: group === undefined ? undefined : start,
-      defaults: retries === 'standard' ? undefined : retries, // Version 1.3 refuses the field.
+      defaults: retries === 'standard' ? undefined : retries,
       options: Object.keys(queueOptions).length ? queueOptions : undefined,
     })),
   }, 'the options');
@@ -60,8 +60,6 @@ export function errorOf({ sqlstate: code, error: message, hint }: Problem): Quee
 
 /** Tells one server who the worker is and what it serves, and does so again when that is wanted. */
 export class Declaration {
-  /** Version 1.3 refuses reports with a progress or a run time. */
-  takesProgress = false;
   private isWanted = true;
   private isRepeat = false;
   private earliestAt = 0;
@@ -133,15 +131,13 @@ export class Declaration {
       return await calls.declare(declaration, { on_node: this.isOnNode, ...this.isRepeat && { repeat: true, uptime } });
     } catch (error) {
       this.request();
-      if (!messageOf(error).includes('unknown field "defaults"')) throw error;
-      throw new QueenError("retries: 'unlimited' needs queen 1.4 on the server", codeOf(error), error);
+      throw error;
     } finally {
       this.earliestAt = performance.now() + SECOND;
     }
   }
 
-  private note({ problems, removed, done, takes_progress: takesProgress = false }: Declared): void {
-    this.takesProgress = takesProgress;
+  private note({ problems, removed, done }: Declared): void {
     if (done) this.isRepeat = true;
     else this.request();
     const next = done ? '' : '; trying again';

@@ -4,8 +4,7 @@ import { milliseconds, type Duration } from '../duration';
 import { resultToJson, toJson } from '../encoding';
 import { Interruption, messageOf, QueenError } from '../errors';
 import type {
-  ChildJob, ChildrenOptions, JobEnd, StepOptions, Stored, TransactionOf, TransactionOptions, TransactionSource,
-  WaitOptions,
+  ChildJob, ChildrenOptions, JobEnd, Stored, TransactionOf, TransactionOptions, TransactionSource, WaitOptions,
 } from '../flow-types';
 import { typeField } from '../job-type';
 import { checkProgress } from '../progress';
@@ -29,7 +28,7 @@ export abstract class Delivery<T> {
   readonly headers: MessageHeaders;
   /** 1 at first. */
   readonly attempt: number;
-  /** The same in every delivery, and after a redrive. Pass it to services that must act only once. */
+  /** The same in every delivery, also after `retry_dead`. Pass it to services that must act only once. */
   readonly idempotencyKey: string;
   /** @internal What the handler has chosen. It takes effect when the handler ends. */
   declare verdict?: Verdict;
@@ -133,8 +132,9 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
   }
 
   /** Runs `work` and saves what it returns, as JSON. Later deliveries skip it, and get the saved value. */
-  step<Result>(name: string, work: () => Result, options: StepOptions = {}): Promise<Stored<Awaited<Result>>> {
-    return this.steps.step(name, work, options) as Promise<Stored<Awaited<Result>>>;
+  step<Result>(name: string, work: () => Result): Promise<Stored<Awaited<Result>>>;
+  step(name: string, work: () => unknown, surplus?: unknown): Promise<unknown> {
+    return this.steps.step(name, work, surplus);
   }
 
   /** A step that opens a transaction for `work`, and is saved in that. So its writes take effect exactly once. */

@@ -1,17 +1,21 @@
 import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { BucketMap } from '../cluster/map';
 import type { Member } from '../cluster/member';
 import { HandlerNode } from '../cluster/transaction';
 import { DAY } from '../duration';
-import { codeOf, ignore } from '../errors';
+import { codeOf, ignore, Outdated } from '../errors';
 import { ClusterCalls } from '../sql/cluster';
+import { ConsumerCalls } from '../sql/consumer';
 import { Declaration } from './declaration';
 import { Loop } from './loop';
 import type { Logger } from './options';
 import { WorkerCalls } from './protocol';
 import { Runner } from './runner';
 import type { Settings } from './settings';
+
+const UPDATE_INTERVAL = 1000;
 
 /** A worker in a cluster: declares its queues through the proxy, and keeps a loop for each node of the map. */
 export class Fleet {
@@ -53,16 +57,14 @@ export class Fleet {
   /** Fails, and closes the connections, if the worker could not work on any node. */
   async prepare(): Promise<void> {
     try {
+      await this.awaitProxyUpdate();
       await this.map.load();
       await Promise.any(this.map.members.map(async (member) => {
         await member.probe();
         await new ClusterCalls(member.execute).checkNode(member.number, null);
       })).catch((error: unknown) => { throw (error as AggregateError).errors[0]; });
       for (const member of this.map.members) if (member.isUp) this.informed.add(member);
-      await this.declaration.send(this.proxy).catch((error: unknown) => {
-        if (codeOf(error) !== '42883' || this.settings.burst) throw error;
-        this.declaration.noteFailure(error);
-      });
+      await this.declaration.send(this.proxy);
       await this.greetNodes();
     } catch (error) {
       this.map.close();
@@ -99,11 +101,26 @@ export class Fleet {
   private async greetNodes(): Promise<void> {
     for (const member of this.map.members) this.nodeDeclarations.set(member, this.newDeclaration(member));
     const members = this.map.members.filter((member) => member.isUp);
-    const errors = await Promise.all(members.map((member) => this.declarationOn(member)
-      .sendFirst(new WorkerCalls(member.execute, { worker: this.worker })).catch((error: unknown) => error)));
+    const errors = await Promise.all(members.map((member) => new ConsumerCalls(member.execute).checkVersion()
+      .then(() => this.declarationOn(member).sendFirst(new WorkerCalls(member.execute, { worker: this.worker })))
+      .catch((error: unknown) => error)));
     for (const error of errors) {
-      const code = codeOf(error);
-      if (code === '42883' ? this.settings.burst : /^(22|42)/.test(code) && errors.every(Boolean)) throw error;
+      const isMistake = /^(22|42)/.test(codeOf(error)) && errors.every(Boolean);
+      if (error instanceof Outdated ? this.settings.burst : isMistake) throw error;
+    }
+  }
+
+  /** Until then, the proxy refuses to tell the map. */
+  private async awaitProxyUpdate(): Promise<void> {
+    for (;;) {
+      const error = await new ConsumerCalls(this.map.proxy.execute).checkVersion('queen_cluster')
+        .catch((reason: unknown) => {
+          if (reason instanceof Outdated && !this.settings.burst && !this.isStopping) return reason;
+          throw reason;
+        });
+      this.report('version', error?.message, 'queen_cluster is updated');
+      if (!error) return;
+      await sleep(UPDATE_INTERVAL);
     }
   }
 

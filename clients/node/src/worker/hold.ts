@@ -98,7 +98,7 @@ export class JobHold extends AnyHold<TakenJob> {
   private sentProgress?: Progress;
   private progressTimer?: NodeJS.Timeout;
 
-  /** `execute` runs the statements of its steps. Without `pace`, the server takes neither progress nor run time. */
+  /** `execute` runs the statements of its steps. A test helper has no `pace`, and reports no progress or run time. */
   constructor(source: Source, taken: TakenJob, readonly execute: Execute, private readonly pace?: Pace) {
     super(source, taken);
   }

@@ -1,7 +1,7 @@
 /** Reads the steps of a job. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { unseal } from '../codec';
-import { MINUTE, SECOND } from '../duration';
+import { SECOND } from '../duration';
 import { QueenError } from '../errors';
 import type { JobEnd } from '../flow-types';
 import { ConsumerCalls, type LoadedSteps, type Step } from '../sql/consumer';
@@ -27,9 +27,6 @@ export const isWritten = ({ outcome }: Step) => outcome !== 'absent' && outcome 
 export const keyOf = (name: string, { round = 1, failure }: Place = {}) => (
   `${failure ? `failure ${failure}` : round} ${name}`);
 
-/** What each server has answered when it was asked for the calls of 1.4, and until when that holds. */
-const versions = new WeakMap<Execute, { isCurrent: boolean; until: number }>();
-
 function isOutage(error: unknown): boolean {
   const cause = error instanceof QueenError ? error.cause : error;
   return cause !== undefined && !(cause instanceof TypeError || cause instanceof RangeError) && breaksConnection(error);
@@ -40,34 +37,24 @@ export class Journal {
   readonly calls = new ConsumerCalls(this.execute);
   private readonly steps = new Map<string, Step & { rank: number; large?: boolean }>();
   private readonly visited = new Set<string>();
-  private loading?: Promise<LoadedSteps | undefined>;
+  private loading?: Promise<LoadedSteps>;
 
   constructor(private readonly hold: JobHold, private readonly lose: () => never) {}
 
-  /** Has the extension the calls of 1.4? Trying them out would abort the transaction of a test. */
-  async isCurrent(): Promise<boolean> {
-    const known = versions.get(this.hold.execute);
-    if (known && performance.now() < known.until) return known.isCurrent;
-    const isCurrent = await this.calls.canLoadSteps();
-    versions.set(this.hold.execute, { isCurrent, until: isCurrent ? Infinity : performance.now() + MINUTE });
-    return isCurrent;
-  }
-
   /** Finds a step as it was when the handler first asked for any, and gives the call its rank. */
-  async recall(call: Call, name: string, expected: Outcomes, place?: Place, calls?: ConsumerCalls): Promise<Step> {
+  async recall(call: Call, name: string, expected: Outcomes, place?: Place): Promise<Step> {
     const key = keyOf(name, place);
     this.visited.add(key);
-    const loaded = this.hold.taken.has_steps ? await this.load() : {};
-    if (loaded?.lost) this.lose();
+    if (this.hold.taken.has_steps && (await this.load()).lost) this.lose();
     const step = this.steps.get(key);
     call.rank = step && isWritten(step) ? step.rank : Infinity;
-    if (loaded ? step?.large : !place?.failure) return this.look(name, expected, place, calls);
+    if (step?.large) return this.look(name, expected, place);
     return this.checked(name, step ?? { outcome: 'absent' }, expected);
   }
 
-  async look(name: string, expected: Outcomes, options?: Place & { after?: string }, calls = this.calls) {
+  async look(name: string, expected: Outcomes, options?: Place & { after?: string }) {
     const receipt = this.hold.commits.receiptFor(name);
-    const step = await calls.awaitStep(receipt, { name, options: { wait: false, ...options } });
+    const step = await this.calls.awaitStep(receipt, { name, options: { wait: false, ...options } });
     if (step.outcome === 'lost') this.lose();
     return this.checked(name, step, expected);
   }
@@ -107,11 +94,9 @@ export class Journal {
     }
   }
 
-  /** Undefined if the extension cannot do that, and each step must be looked up. */
-  private load(): Promise<LoadedSteps | undefined> {
-    return this.loading ??= this.isCurrent().then(async (isCurrent) => {
-      const loaded = isCurrent ? await this.calls.loadSteps(this.hold.taken) : undefined;
-      loaded?.steps?.forEach((step, rank) => {
+  private load(): Promise<LoadedSteps> {
+    return this.loading ??= this.calls.loadSteps(this.hold.taken).then((loaded) => {
+      loaded.steps?.forEach((step, rank) => {
         this.steps.set(keyOf(step.step, step.kind === 'failure' ? { failure: step.round } : step), { ...step, rank });
       });
       return loaded;

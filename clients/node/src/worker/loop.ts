@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Member } from '../cluster/member';
 import { SECOND } from '../duration';
-import { awaitsUpdate, codeOf, messageOf } from '../errors';
+import { codeOf, messageOf, Outdated } from '../errors';
 import { breaksConnection, refusesLogin } from './connection';
 import { Declaration, errorOf } from './declaration';
 import type { Hold } from './hold';
@@ -88,6 +88,7 @@ export class Loop implements Owner {
   private failures = 0;
   private retryAt = 0;
   private trouble?: string;
+  private awaitsUpdate = false;
   private refusedAt = Infinity;
 
   constructor(private readonly settings: Settings, private readonly node?: NodeContext) {
@@ -113,7 +114,7 @@ export class Loop implements Owner {
 
   /** Why the worker cannot take messages here. Anyone may ask, so it quotes no error, which may name hosts or roles. */
   get obstacle(): string | undefined {
-    if (this.trouble === awaitsUpdate()) return this.trouble;
+    if (this.awaitsUpdate) return this.trouble;
     if (this.isAway || this.trouble !== undefined) return "the database cannot be used; see the worker's log";
     if (this.server.isLate) return 'the database does not answer';
     return this.isPrepared && !this.server.isOutdated ? undefined : 'the worker is starting';
@@ -241,7 +242,8 @@ export class Loop implements Owner {
       return await this.turn();
     } catch (error) {
       const message = messageOf(error);
-      const line = codeOf(error) === '42883' ? message : `${message}; trying again`;
+      this.awaitsUpdate = error instanceof Outdated;
+      const line = this.awaitsUpdate ? message : `${message}; trying again`;
       if (!this.hasGivenUp && message !== this.trouble) this.log.warn(line);
       this.trouble = message;
       this.refusedAt = refusesLogin(error) ? Math.min(this.refusedAt, performance.now()) : Infinity;
@@ -305,6 +307,7 @@ export class Loop implements Owner {
       this.server.waiter.resume();
     }
     this.trouble = undefined;
+    this.awaitsUpdate = false;
     this.refusedAt = Infinity;
     this.failures = 0;
     this.runner.advance();

@@ -1,7 +1,5 @@
 import type { ClientConfig } from 'pg';
-import type { DefaultsVersion } from '../defaults';
 import type { Duration } from '../duration';
-import type { StepRules } from '../flow-types';
 import type { Codec, QueueOptions } from '../types';
 import type { Job, Message } from './delivery';
 
@@ -24,9 +22,7 @@ export interface Failure {
   offset?: number;
 }
 
-export interface WorkerOptions extends StepRules {
-  /** `'1.4'` chooses the safer defaults of that version. Without it, `QUEEN_DEFAULTS` decides. */
-  defaults?: DefaultsVersion;
+export interface WorkerOptions {
   /** A URL or a configuration of node-postgres. The default is what the `PG…` variables say. */
   connection?: string | ClientConfig;
   /** The connection is to the proxy of a cluster, and the worker takes messages on each of its nodes. */
@@ -55,6 +51,8 @@ export interface WorkerOptions extends StepRules {
    * left out, or makes a dead letter if other jobs need it.
    */
   codec?: Codec;
+  /** It has no effect. */
+  defaults?: '1.4';
 }
 
 /** For one run, in place of the worker's own options. */
@@ -66,7 +64,7 @@ export interface RunOptions
   burst?: boolean;
 }
 
-export interface WorkOptions<T> extends StepRules {
+export interface WorkOptions<T> {
   /** How many of the worker's handlers may be this one. */
   concurrency?: number;
   /** Interrupts a handler that takes longer, as a failed attempt. The default is the queue's `time_limit`. */
@@ -77,7 +75,7 @@ export interface WorkOptions<T> extends StepRules {
   queueOptions?: QueueOptions;
 }
 
-export interface ConsumeOptions<T> extends Omit<WorkOptions<T>, keyof StepRules> {
+export interface ConsumeOptions<T> extends WorkOptions<T> {
   /** The consumer group. The default is `default`. */
   group?: string;
   /** Where a new group starts. The default is `earliest`. */

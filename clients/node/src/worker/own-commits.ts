@@ -17,7 +17,7 @@ export class OwnCommits {
   /** What each step has built on at its first try. */
   private before?: Map<string, SavedStep[]>;
 
-  /** Version 1.3 gives no `server_run`, and cannot check. */
+  /** A test helper's delivery has no `server_run`, since it commits nothing. */
   constructor(private readonly taken: { id?: string; lease: string; server_run?: string }) {}
 
   get json(): string | undefined {

@@ -98,7 +98,6 @@ export interface Declared {
   problems: Problem[];
   removed: { queue: string; rule: string }[];
   done?: boolean;
-  takes_progress?: boolean;
 }
 
 export interface Result {

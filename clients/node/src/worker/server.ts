@@ -1,6 +1,6 @@
 import type { Member } from '../cluster/member';
 import { SECOND } from '../duration';
-import { awaitsUpdate, codeOf, ignore, notInstalled, outdated, QueenError } from '../errors';
+import { ignore, isOlder, notInstalled, Outdated, QueenError } from '../errors';
 import { ConsumerCalls } from '../sql/consumer';
 import type { Execute } from '../sql/database';
 import { breaksConnection, Connection, Silence, type Patience } from './connection';
@@ -43,7 +43,7 @@ export class Server {
   readonly waiter: Waiter;
   /** Nothing may be taken before the next report, which has all heartbeats and names the unanswered takes. */
   mustReport = false;
-  /** The extension is not known to have the calls for workers. */
+  /** The extension is not known to be as new as this library. */
   isOutdated = true;
   /** The takes under way. */
   taking = 0;
@@ -118,7 +118,7 @@ export class Server {
     return this.stalled.size > 0;
   }
 
-  /** Fails if the worker could not work here, not even after an update to this version. */
+  /** Fails if the worker could not work here, not even after an update of the extension. */
   async greet(): Promise<void> {
     const { version, database, proxy } = await this.plainCalls.installation();
     if (proxy === 'true') {
@@ -126,17 +126,14 @@ export class Server {
         'the database is a proxy, but without the option cluster the worker sees only this server');
     }
     if (!version) throw new QueenError(notInstalled(database), '3F000');
-    if (/^(0|1\.[01])\b/.test(version)) throw new QueenError(outdated(), '42883');
-    this.isOutdated = version === '1.2';
-    if (this.isOutdated && this.settings.burst) throw new QueenError(awaitsUpdate(), '42883');
+    this.isOutdated = isOlder(version);
+    if (this.isOutdated && this.settings.burst) throw new Outdated(version);
     // This also opens the waiting connection before any handler can end the process.
     if (!this.isOutdated) await this.declaration.sendFirst(this.calls.assisting);
   }
 
-  /** Trying the calls instead would fill the server's log with errors. */
   async checkVersion(): Promise<void> {
-    const { version } = await this.plainCalls.installation();
-    if (/^(0|1\.[012])\b/.test(version ?? '')) throw new QueenError(awaitsUpdate(), '42883');
+    await this.plainCalls.checkVersion();
     this.isOutdated = false;
   }
 
@@ -189,8 +186,7 @@ export class Server {
     if ((error as Error).cause instanceof Silence) this.renewConnections();
     this.failures++;
     this.mustReport = true;
-    if (codeOf(error) === '42883') this.isOutdated = true;
-    else if (breaksConnection(error)) this.leases.noteDisconnection();
+    if (breaksConnection(error)) this.leases.noteDisconnection();
   }
 
   noteStop(): void {
@@ -236,10 +232,10 @@ export class Server {
     try {
       const result = this.note(await this.leases.report(false, (reports) => call(take, reports)));
       if (result.needs_witness) await this.witness.firstCall;
-      const pace = this.declaration.takesProgress ? this.pace : undefined;
+      const { steps, pace } = this;
       const holds = (result.deliveries ?? []).map((taken) => {
         const source = this.sourceOf(taken);
-        return 'id' in taken ? new JobHold(source, taken, this.steps.execute, pace) : new LeaseHold(source, taken);
+        return 'id' in taken ? new JobHold(source, taken, steps.execute, pace) : new LeaseHold(source, taken);
       });
       this.leases.add(holds, sentAt);
       return { ...result, holds };

@@ -1,6 +1,4 @@
 import type { ClientConfig } from 'pg';
-import type { DefaultsVersion } from '../defaults';
-import type { StepRules } from '../flow-types';
 import type { Codec } from '../types';
 import type { Failures } from './failures';
 import type { Logger, Middleware } from './options';
@@ -18,8 +16,6 @@ export interface Rule {
 
 /** A worker's options and handlers, checked and with their defaults. */
 export interface Settings {
-  defaults: DefaultsVersion;
-  stepRules: StepRules;
   config: ClientConfig;
   cluster: boolean;
   concurrency: number;

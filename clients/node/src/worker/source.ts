@@ -1,4 +1,3 @@
-import type { StepRules } from '../flow-types';
 import { ConsumerCalls } from '../sql/consumer';
 import { bind, type Begin, type Execute } from '../sql/database';
 import type { Database } from '../sql/drivers';
@@ -22,7 +21,6 @@ export interface Source {
   readonly codec?: Codec;
   readonly parse?: (message: unknown) => unknown;
   readonly queueOptions: QueueOptions;
-  readonly rules: StepRules;
   /** What opens the transaction in which the handler runs. */
   readonly transaction?: unknown;
   /** The transaction of a test helper, and what opens a savepoint in it. No other connection would see its jobs. */

@@ -1,8 +1,6 @@
 /** A step's failure is saved once the handler goes on after it, so that each replay takes the same path. */
 import { seal, unseal } from '../codec';
-import { warnOfTrap } from '../defaults';
 import { messageOf, SavedFailure } from '../errors';
-import type { ConsumerCalls } from '../sql/consumer';
 import type { Call } from './branches';
 import type { JobHold } from './hold';
 import { isWritten, type Journal } from './journal';
@@ -43,29 +41,21 @@ export class StepFailures {
     const failure = (this.counts.get(name) ?? 0) + 1;
     this.counts.set(name, failure);
     // The handler may change the error before it is saved.
-    const json = this.hold.source.rules.saveFailures ? JSON.stringify(toSaved(error)) : '';
-    this.unsaved.push({ name, failure, error, json });
+    this.unsaved.push({ name, failure, error, json: JSON.stringify(toSaved(error)) });
   }
 
-  /**
-   * No branch goes on until the failures so far are saved. The handler's own transaction may lock the job, so a step
-   * that has `joined` it saves them there. Since that can be undone, they are saved again later.
-   */
-  save(next?: string, joined?: ConsumerCalls): Promise<void> {
-    const { source: { codec, rules }, commits } = this.hold;
+  /** No branch goes on until the failures so far are saved. */
+  save(next?: string): Promise<void> {
+    const { source: { codec }, commits } = this.hold;
     if (!this.isPending(next)) return this.saving;
-    const failures = joined ? [...this.unsaved] : this.unsaved.splice(0);
-    if (rules.saveFailures === undefined) {
-      warnOfTrap('saveFailures: true', 'a handler went on after a step had failed, and a replay runs that step again');
-    }
-    if (!rules.saveFailures) return this.saving;
+    const failures = this.unsaved.splice(0);
     return this.saving = this.saving.then(async () => {
       for (const { name, failure, error, json } of failures) {
         const stored = codec ? (await seal(codec, { json })).json : json;
         // If the job is lost, the next step finds that out.
         await commits.saving({ step: name, failure },
-          (receipt) => (joined ?? this.journal.calls).saveStep(receipt, name, stored, { failure }));
-        if (!joined) this.saved.set(error, name);
+          (receipt) => this.journal.calls.saveStep(receipt, name, stored, failure));
+        this.saved.set(error, name);
       }
     });
   }

@@ -2,14 +2,13 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { createHash } from 'node:crypto';
 import { checked, checkFunction, kindOf, warnOnce } from '../checks';
 import { seal, sendSealed, unseal } from '../codec';
-import { warnOfTrap } from '../defaults';
 import { interval, milliseconds, type Duration } from '../duration';
 import { encode, resultToJson } from '../encoding';
-import { codeOf, ignore, Interruption, Misplaced, outdated, QueenError, SavedFailure } from '../errors';
-import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, TransactionOptions, WaitOptions } from '../flow-types';
+import { codeOf, ignore, Interruption, Misplaced, SavedFailure } from '../errors';
+import type { ChildJob, ChildrenOptions, JobEnd, TransactionOptions, WaitOptions } from '../flow-types';
 import { Waiting } from '../signals';
 import type { ConsumerCalls, Wait } from '../sql/consumer';
-import { isDatabase, type Database } from '../sql/drivers';
+import { isDatabase } from '../sql/drivers';
 import { checkedFlow, ProducerCalls } from '../sql/producer';
 import { atomically, isRefusedCommit } from '../sql/transactions';
 import { Branches, Heeded, nextTurn, type Call } from './branches';
@@ -83,7 +82,6 @@ export class Steps {
   private ending?: Ending;
   /** The handler has ended, and does not complete the job. */
   private hasFailed = false;
-  private hasSaved = false;
   private hasWaitInStep = false;
 
   constructor(private readonly hold: JobHold, private readonly host: StepHost) {
@@ -94,10 +92,6 @@ export class Steps {
 
   get hasExited(): boolean {
     return this.exit !== undefined;
-  }
-
-  private get rules() {
-    return this.hold.source.rules;
   }
 
   /** A wait has unwound the handler, and with it the branches beside that wait. */
@@ -125,15 +119,14 @@ export class Steps {
     return bytes.toString('hex', 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
   }
 
-  step(name: string, work: () => unknown, options: StepOptions): Promise<unknown> {
+  step(name: string, work: () => unknown, surplus: unknown): Promise<unknown> {
     return this.named(name, 'step', (call) => {
       checkFunction(work, `the work of step "${name}"`);
-      if (isDatabase(options)) throw new TypeError('a step takes its transaction as { transaction }');
-      const own = checked(options, ['transaction']);
-      const joined = 'transaction' in own
-        ? callsIn(own.transaction as Database, 'step()', this.hold.source)(true) : undefined;
-      return this.once(call, name, joined, async (save) => {
-        await save(await this.within({ name, call, isTransaction: false }, work), joined ?? this.journal.calls);
+      if (Object.keys(surplus ?? {}).length) {
+        throw new Misplaced(`step "${name}" takes no options, since a transaction could undo it; use job.transaction`);
+      }
+      return this.once(call, name, async (save) => {
+        await save(await this.within({ name, call, isTransaction: false }, work), this.journal.calls);
       });
     });
   }
@@ -144,7 +137,7 @@ export class Steps {
       checkFunction(work, `the work of step "${name}"`);
       if (isDatabase(options)) throw new TypeError('transaction() takes its pool as { using }');
       const open = openerIn(source, checked(options, ['using']).using, 'using');
-      return this.once(call, name, undefined, (save) => atomically(open,
+      return this.once(call, name, (save) => atomically(open,
         (transaction) => this.within({ name, call, isTransaction: true }, () => work(transaction as never)),
         (transaction, value) => save(value, callsIn(transaction, 'transaction()', source)())));
     });
@@ -176,29 +169,20 @@ export class Steps {
         await this.wait(call, { name, timeout, options: place });
       }
       if (step.outcome === 'timed_out') return undefined;
-      const value = await unseal(this.hold.source.codec, step.result ?? null);
-      if (value === null && this.rules.plainSignal === undefined) {
-        warnOfTrap('plainSignal: true', 'waitForSignal has returned a falsy null for a signal without a value');
-      }
-      return value ?? this.rules.plainSignal ?? null;
+      // A signal without a value must not look like a timeout.
+      return await unseal(this.hold.source.codec, step.result ?? null) ?? true;
     });
   }
 
   children(name: string, jobs: readonly ChildJob[], options: ChildrenOptions): Promise<JobEnd[]> {
     return this.named(name, 'wait', async (call) => {
       const { journal, hold: { source: { codec, node }, commits } } = this;
-      const { onFailure = this.rules.onChildFailure, timeout } = checked(options, ['onFailure', 'timeout']);
+      const { onFailure, timeout } = checked(options, ['onFailure', 'timeout']);
       const wait = { name, timeout: interval(timeout) };
       const own = checkedFlow(jobs);
       await this.goOn(name);
       const step = await journal.recall(call, name, JOBS);
-      if (isWritten(step)) {
-        const ends = await journal.endsOf(name, step);
-        if (!onFailure && ends.some(({ state }) => state === 'dead')) {
-          warnOfTrap("onChildFailure: 'wait'", 'a job went on after its child had died, and will miss its retry');
-        }
-        return ends;
-      }
+      if (isWritten(step)) return journal.endsOf(name, step);
       this.checkWait(name);
       // A proxy cannot check the lease.
       if (node && commits.receipt.committed) await journal.look(name, JOBS);
@@ -239,10 +223,6 @@ export class Steps {
   noteError(error: unknown): void {
     const escaped = this.failures.escaped(error);
     if (escaped && !this.hold.abort.reason) this.exit ??= { error: escaped };
-    if (this.hasSaved && this.hold.taken.attempt > 1 && this.rules.resetAttempts === undefined && !this.exit
-      && verdictOnThrow(error, 'retry').outcome === 'retry') {
-      warnOfTrap('resetAttempts: true', 'a job has saved a step since its last failure, but its attempts still count');
-    }
   }
 
   skippedWait(): Promise<string | undefined> {
@@ -265,9 +245,8 @@ export class Steps {
     if (exit !== 'wait' || !first) return;
     try {
       await this.failures.save();
-      const also = others.length && await journal.isCurrent()
-        ? others.map(({ name, timeout, options }) => ({ step: name, timeout, ...options })) : undefined;
-      const options = { ...first.options, also, wake_on: this.rules.wakeOn === 'any' ? 'any' as const : undefined };
+      const also = others.map(({ name, timeout, options }) => ({ step: name, timeout, ...options }));
+      const options = { ...first.options, also: also.length ? also : undefined };
       const { receipt } = hold.commits;
       const { outcome } = await hold.completing(() => journal.calls.awaitStep(receipt, { ...first, options }));
       if (outcome === 'waiting') hold.isLost = true;
@@ -278,20 +257,16 @@ export class Steps {
     }
   }
 
-  /** Replays a step, or performs it. `joined` is the handler's own transaction, if the step is part of that. */
-  private async once(
-    call: Call, name: string, joined: ConsumerCalls | undefined, perform: (save: Save) => Promise<void>,
-  ): Promise<unknown> {
+  /** Replays a step, or performs it. */
+  private async once(call: Call, name: string, perform: (save: Save) => Promise<void>): Promise<unknown> {
     const { journal, hold: { source: { codec }, commits } } = this;
-    await this.goOn(name, joined);
+    await this.goOn(name);
     await this.failures.replay(call, name);
-    const saved = await journal.recall(call, name, ['saved'], {}, joined);
+    const saved = await journal.recall(call, name, ['saved']);
     if (isWritten(saved)) return unseal(codec, saved.result);
-    if (joined) this.misplaced(`step "${name}" is inside a transaction that could undo it; use job.transaction`);
-    // Unwinding would undo the step or the transaction around this one.
-    if (!joined && !this.scope) this.checkStop();
+    // Unwinding would undo a step around this one.
+    if (!this.scope && this.host.isStopping()) throw this.unwind('requeue');
 
-    const options = this.rules.resetAttempts ? { reset_attempts: true } : {};
     const state: { json?: string; isSaving?: boolean; mayBeSaved?: boolean } = {};
     try {
       await perform(async (value, calls) => {
@@ -300,9 +275,8 @@ export class Steps {
         if (this.hold.abort.reason) throw this.hold.abort.reason;
         const json = state.json = value === undefined ? undefined : resultJson(name, value);
         const stored = codec && json !== undefined ? (await seal(codec, { json })).json : json;
-        const isSaved = await commits.saving({ step: name },
-          (receipt) => calls.saveStep(receipt, name, stored, options));
-        state.mayBeSaved = !joined;
+        const isSaved = await commits.saving({ step: name }, (receipt) => calls.saveStep(receipt, name, stored));
+        state.mayBeSaved = true;
         if (!isSaved) throw NOT_SAVED;
         state.isSaving = false;
       });
@@ -312,7 +286,7 @@ export class Steps {
       const found = state.mayBeSaved ? await journal.look(name, ['saved']) : undefined;
       if (found && isWritten(found)) {
         commits.note({ step: name });
-        this.noteProgress(joined);
+        this.noteProgress();
         return unseal(codec, found.result);
       }
       if (error === NOT_SAVED) this.lose();
@@ -321,16 +295,16 @@ export class Steps {
       call.onAnswer = () => { this.noteFailure(name, error); };
       throw error;
     }
-    this.noteProgress(joined);
+    this.noteProgress();
     return state.json === undefined ? undefined : JSON.parse(state.json) as unknown;
   }
 
-  private noteProgress(joined?: ConsumerCalls): void {
+  private noteProgress(): void {
     const { taken } = this.hold;
-    this.hasSaved = true;
-    if (this.rules.resetAttempts && taken.attempt > 1) taken.is_last = false;
+    // The server has restarted the attempts.
+    if (taken.attempt > 1) taken.is_last = false;
     // The waits have not outlasted this step, whose branch can go on in the next run.
-    if (this.isCutShort && !joined) this.exit = 'requeue';
+    if (this.isCutShort) this.exit = 'requeue';
   }
 
   private async within(step: Omit<Scope, 'steps'>, work: () => unknown): Promise<unknown> {
@@ -358,22 +332,17 @@ export class Steps {
 
   /** Another branch must not build on a failure that is not saved, nor save one that has ended the handler. */
   private stopAfterFailure(): void {
-    if (this.hasFailed && this.rules.saveFailures && this.failures.isPending()) this.refusal ??= new Waiting();
+    if (this.hasFailed && this.failures.isPending()) this.refusal ??= new Waiting();
   }
 
   /** The handler goes on to a step or a wait, so the failures that it has seen by now must stay true. */
-  private async goOn(name: string, joined?: ConsumerCalls): Promise<void> {
-    const { journal, rules: { saveFailures, resetAttempts, wakeOn } } = this;
-    if (saveFailures && this.failures.isPending(name)) {
+  private async goOn(name: string): Promise<void> {
+    if (this.failures.isPending(name)) {
       // A limit on concurrency starts the next step while the error is still on its way out of the handler.
       await nextTurn();
       if (this.hasFailed && this.refusal) throw this.refusal;
     }
-    await this.failures.save(name, joined);
-    if ((saveFailures || resetAttempts || wakeOn === 'any') && !await journal.isCurrent()) {
-      // It is no failure of a step, for which a handler should compensate.
-      this.refuse(new QueenError(`${outdated()}, and grant its consumers their right again`, '42883'));
-    }
+    await this.failures.save(name);
   }
 
   private checkOutside(what: string): void {
@@ -384,21 +353,7 @@ export class Steps {
 
   private checkWait(name: string): void {
     const { scope } = this;
-    if (scope) this.misplaced(`the wait "${name}" is inside step "${scope.name}"; move it out`);
-  }
-
-  private misplaced(message: string): void {
-    if (this.rules.strictSteps) this.refuse(new Misplaced(message));
-    if (this.rules.strictSteps !== undefined) return;
-    warnOfTrap('strictSteps: true', 'a step runs again if a wait inside it, or a transaction around it, undoes it');
-  }
-
-  private checkStop(): void {
-    const { stopBetweenSteps } = this.rules;
-    if (!this.host.isStopping()) return;
-    if (stopBetweenSteps) throw this.unwind('requeue');
-    if (stopBetweenSteps !== undefined) return;
-    warnOfTrap('stopBetweenSteps: true', 'a stopping worker has begun a step, which is repeated if it is cut short');
+    if (scope) this.refuse(new Misplaced(`the wait "${name}" is inside step "${scope.name}"; move it out`));
   }
 
   private named<T>(
@@ -449,7 +404,7 @@ export class Steps {
   /** Only the failure of a step's own work is replayed, so a handler must not act on any other error. */
   private raise(call: Call, error: unknown): never {
     const isOwn = call.hasFailed === true || error instanceof Waiting || this.hold.abort.reason !== undefined;
-    if (error instanceof Misplaced || (this.rules.saveFailures && !isOwn)) this.refuse(error as Error);
+    if (error instanceof Misplaced || !isOwn) this.refuse(error as Error);
     throw error;
   }
 

@@ -2,13 +2,12 @@ import { hostname } from 'node:os';
 import { isatty } from 'node:tty';
 import { inspect } from 'node:util';
 import type { ClientConfig } from 'pg';
-import { checkFunction, checkOptions, kindOf, textOf, warnOnce } from '../checks';
+import { checkDefaults, checkFunction, checkOptions, kindOf, textOf, warnOnce } from '../checks';
 import { checkCodec } from '../codec';
 import { clientConfig } from '../config';
-import { defaultsVersion } from '../defaults';
 import { milliseconds, SECOND } from '../duration';
 import { escapeCharacters, ignore, QueenError } from '../errors';
-import type { StepRules, TransactionOf, TransactionSource } from '../flow-types';
+import type { TransactionOf, TransactionSource } from '../flow-types';
 import { isDatabase } from '../sql/drivers';
 import { CRON_OPTIONS } from '../sql/producer';
 import { openerOf } from '../sql/transactions';
@@ -25,13 +24,11 @@ import type {
 } from './options';
 import type { Runner } from './runner';
 import type { Settings } from './settings';
-import { STEP_RULES, stepRules } from './step-rules';
 import { DEFAULT_TIMING } from './time';
 
 const SHARED_OPTIONS = ['connection', 'cluster', 'concurrency', 'prefetch', 'stopTimeout'];
-const HANDLER_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
-const WORK_OPTIONS = [...HANDLER_OPTIONS, ...STEP_RULES];
-const CONSUME_OPTIONS = [...HANDLER_OPTIONS, 'group', 'start', 'retries'];
+const WORK_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
+const CONSUME_OPTIONS = [...WORK_OPTIONS, 'group', 'start', 'retries'];
 const DEFAULT_BATCH_SIZE = 100;
 const MAX_PARTITIONS = 1000;
 const MAX_PREFETCH = 10_000;
@@ -81,7 +78,7 @@ function configOf(connection: WorkerOptions['connection']): ClientConfig {
   }
   const { codec, defaults, onConnect } = Object(connection) as Record<string, unknown>;
   if (codec) throw new TypeError('codec is an option of the worker, not of its connection');
-  if (defaults) warnOnce('defaults is an option of the worker, and is ignored in its connection');
+  checkDefaults(defaults);
   if (onConnect) warnOnce("a worker does not call onConnect; pass settings as options: '-c name=value'");
   // This finds the process behind a session. PostgreSQL keeps 63 bytes of it.
   return clientConfig(connection, `pg-queen ${hostname().replace(/[^ -~]/g, '?').slice(0, 43)}:${process.pid}`);
@@ -120,13 +117,11 @@ export class Worker<Queues = AnyQueues> {
   private unrecorded = Promise.resolve(0);
 
   constructor(options: WorkerOptions = {}) {
-    checkOptions(options, [...SHARED_OPTIONS, 'logger', 'onError', 'codec', 'defaults', ...STEP_RULES]);
+    checkOptions(options, [...SHARED_OPTIONS, 'logger', 'onError', 'codec', 'defaults']);
+    checkDefaults(options.defaults);
     if (options.onError) checkFunction(options.onError, 'onError');
     const log = safely(options.logger ?? { info: toStandardError, warn: toStandardError });
-    const defaults = defaultsVersion(options.defaults);
     this.settings = {
-      defaults,
-      stepRules: stepRules(options, defaults),
       config: configOf(options.connection),
       cluster: flag(options.cluster ?? false, 'cluster'),
       concurrency: count(options.concurrency ?? 10, 'concurrency'),
@@ -342,9 +337,9 @@ export class Worker<Queues = AnyQueues> {
 
   private add(
     name: string, handler: Handler,
-    options: ConsumeOptions<unknown> & BatchOptions & PartitionOptions & StepRules & Partial<InTransaction<unknown>>,
+    options: ConsumeOptions<unknown> & BatchOptions & PartitionOptions & Partial<InTransaction<unknown>>,
   ): this {
-    const { sources, codec, defaults } = this.settings;
+    const { sources, codec } = this.settings;
     const { batchSize, concurrency, timeout, transaction, start = 'earliest', retries = 'standard' } = options;
     const queue = asText(name);
     const group = options.group === undefined ? undefined : asText(options.group);
@@ -371,7 +366,6 @@ export class Worker<Queues = AnyQueues> {
       timeout: timeout === undefined ? undefined : count(Math.ceil(milliseconds(timeout)), 'timeout'),
       parse: options.parse,
       queueOptions: options.queueOptions ?? {},
-      rules: stepRules(options, defaults, this.settings.stepRules),
       transaction,
       handler: batchSize === undefined
         ? (call, ...within) => (handler as (...given: unknown[]) => unknown)(call.deliveries[0], ...within)

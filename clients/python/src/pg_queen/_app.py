@@ -8,23 +8,20 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
+from typing import Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
 from weakref import WeakSet
 
 import psycopg
 
 from . import _calls
 from ._codec import DEFAULT, Codec, CodecOption, check_option, default_codec
-from ._defaults import StepOptions, choose_app_defaults, step_options
+from ._defaults import check_defaults
 from ._deliveries import Delivery, Job, Message
 from ._encoding import Duration, seconds, timestamp, to_name
 from ._exactly_once import in_django_transaction, in_transaction
 from ._threads import is_async_function
 from ._using import Using
 from .errors import warn
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 Conninfo: TypeAlias = str | Callable[[], psycopg.Connection[Any]]
 Middleware: TypeAlias = Callable[[Sequence[Delivery[Any]]], AbstractContextManager[Any]]
@@ -64,7 +61,6 @@ class Handler:
     max_partitions: int = 1
     middleware: Sequence[Middleware] = field(default_factory=list)
     own_codec: CodecOption = field(default=DEFAULT, repr=False)
-    step_options: Options = field(default_factory=dict)
     retries: Retries = "standard"
     parse_float: Decode | None = None
 
@@ -108,8 +104,7 @@ class App:
 
     conninfo is for its workers: a connection string or URL, which the PG* variables complete, or a function that opens
     a psycopg connection. codec is for its messages, results and cron rules, and for what its handlers send.
-    defaults="1.4" chooses the safer defaults of that version; without it, QUEEN_DEFAULTS decides. The options of
-    steps, such as strict_steps, override those. parse_float=Decimal keeps all digits of the numbers in messages.
+    parse_float=Decimal keeps all digits of the numbers in messages.
     """
 
     def __init__(
@@ -119,10 +114,9 @@ class App:
         codec: CodecOption = DEFAULT,
         defaults: str | None = None,
         parse_float: Decode | None = None,
-        **steps: Unpack[StepOptions],
     ) -> None:
+        check_defaults(defaults)
         self.conninfo = conninfo
-        self._step_options = step_options(choose_app_defaults(defaults), steps)
         self._codec = check_option(codec)
         self._parse_float = parse_float
         self._handlers: list[Handler] = []
@@ -139,7 +133,6 @@ class App:
         timeout: Duration | None = None,
         concurrency: int | None = None,
         transaction: Using = None,
-        **steps: Unpack[StepOptions],
     ) -> Callable[[OfJob], OfJob]:
         """Makes a function the handler of a work queue. It gets a Job, and returns the job's result or None.
 
@@ -147,7 +140,7 @@ class App:
         With transaction, such as a sessionmaker or a pool, it also gets a session or connection, whose writes commit
         together with the job's completion.
         """
-        return self._decorator(queue, None, None, options, decode, timeout, concurrency, using=transaction, steps=steps)
+        return self._decorator(queue, None, None, options, decode, timeout, concurrency, using=transaction)
 
     def work_batch(
         self,
@@ -158,10 +151,9 @@ class App:
         decode: Decode | None = None,
         timeout: Duration | None = None,
         concurrency: int | None = None,
-        **steps: Unpack[StepOptions],
     ) -> Callable[[OfJobs], OfJobs]:
         """Like work, for a function that gets a list of jobs. It may return a result or an exception for each."""
-        return self._decorator(queue, None, batch_size, options, decode, timeout, concurrency, steps=steps)
+        return self._decorator(queue, None, batch_size, options, decode, timeout, concurrency)
 
     def consume(
         self,
@@ -227,7 +219,6 @@ class App:
         max_partitions: int = 1,
         *,
         using: Using = None,
-        steps: Options | None = None,
         retries: Retries = "standard",
     ) -> Callable[[F], F]:
         if not isinstance(queue, str):
@@ -243,7 +234,6 @@ class App:
             raise ValueError(f"retries must be 'standard' or 'unlimited', not {retries!r}")
         queue, options = to_name(queue), options or {}
         since = str(timestamp(start)) if isinstance(start, datetime) else start
-        chosen = step_options(self._step_options, steps or {})
 
         def register(function: F) -> F:
             if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
@@ -261,7 +251,7 @@ class App:
             with suppress(TypeError):
                 vars(function)["_queen_is_handler"] = True
             settings = (options, decode, limit, concurrency, since, max_partitions, self._middleware, self._codec)
-            handler = Handler(call, queue, group, batch_size, *settings, chosen, retries, self._parse_float)
+            handler = Handler(call, queue, group, batch_size, *settings, retries, self._parse_float)
             self._handlers.append(handler)
             return function
 

@@ -633,17 +633,13 @@ def only_on(node: int, queue: str, call: Call[T]) -> Call[T]:
     return Call(sql, [*call.params, queue, str(node)], call.parse, route=("lease", ()))
 
 
-# Follows a list of states. Version 1.2 would refuse this one.
-AND_WAITING = "|| CASE WHEN to_regproc('queen.await_step') IS NULL THEN '' ELSE ', waiting' END"
-
-
 def list_jobs(queue: str, states: str, codec: CodecOption = None) -> Call[list[JobInfo]]:
-    """Includes waiting jobs. An unknown queue has none: the error of list_jobs would end the transaction."""
+    """An unknown queue has no jobs: the error of list_jobs would end the transaction."""
     return Call(
         f"SELECT {_JOB_COLUMNS} FROM (SELECT %s::text AS name) queue,"
         " LATERAL (SELECT name WHERE EXISTS (SELECT FROM queen.describe_queues(name))"
         " OR queen.count_timers(name) > 0 OFFSET 0) known,"
-        f" queen.list_jobs(known.name, %s::text {AND_WAITING}, max_rows => 10000) job"
+        " queen.list_jobs(known.name, %s::text, max_rows => 10000) job"
         " WHERE job.message_id IS NOT NULL",
         [to_name(queue), states],
         partial(_jobs, resolve_codec(codec)),

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, TypeVar
 from uuid import UUID
 
 from . import _calls
@@ -23,13 +23,6 @@ from ._using import Transaction, Using
 from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNode, sqlstate, warn
 
 T = TypeVar("T")
-
-
-class _Default(str):
-    """Tells an argument that was left out from one with the same text."""
-
-
-_RUN = cast(OnFailure, _Default("run"))
 
 
 @dataclass(eq=False, kw_only=True)
@@ -60,7 +53,7 @@ class Delivery(Generic[T]):
 
     @property
     def idempotency_key(self) -> UUID:
-        """The same in every delivery, also after a redrive."""
+        """The same in every delivery, also after a dead letter is retried."""
         return UUID(self._idempotency_key)
 
     @property
@@ -152,12 +145,12 @@ class Job(Delivery[T]):
         function: Callable[[], object],
         conn: Connection | None = None,
         *,
-        transaction: bool | None = None,
+        transaction: bool = True,
     ) -> Any:
         """Calls the function unless an earlier run of this job has saved this step. Returns its result, as it is saved.
 
-        With conn, the step commits with what the function writes there. In a Django task, transaction says whether
-        the step is atomic; by default it is with strict_steps.
+        With conn, the step commits with what the function writes there. In a Django task, the step is atomic
+        unless transaction is false.
         """
         own = None if conn is None else Transaction(conn)
         return run_now(self._steps.step(name, False, function, own, transaction))
@@ -167,7 +160,7 @@ class Job(Delivery[T]):
 
         using is a sessionmaker, an Engine, a pool, a Cluster, a connection, or a function that opens one.
         """
-        return run_now(self._steps.step(name, False, function, Transaction(using, self), None))
+        return run_now(self._steps.step(name, False, function, Transaction(using, self), True))
 
     def step_key(self, name: str | None = None) -> str:
         """An idempotency key for a step's calls to the outside. Without a name, it is that of the step under way."""
@@ -189,10 +182,10 @@ class Job(Delivery[T]):
         return run_now(self._steps.wait_for_signal(name, False, timeout))
 
     def children(
-        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = _RUN, timeout: Duration | None = None
+        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure | None = None, timeout: Duration | None = None
     ) -> list[JobResult]:
         """Enqueues each message or NewJob once, by default in this queue. Waits, and returns how they have ended."""
-        return run_now(self._steps.children(name, False, jobs, None if on_failure is _RUN else on_failure, timeout))
+        return run_now(self._steps.children(name, False, jobs, on_failure, timeout))
 
     def needs(self) -> dict[str, JobResult]:
         """Returns how the jobs that this one needs have ended, by their names."""
@@ -204,13 +197,13 @@ class Job(Delivery[T]):
         function: Callable[[], object],
         conn: Connection | None = None,
         *,
-        transaction: bool | None = None,
+        transaction: bool = True,
     ) -> Any:
         """Like step. What the function returns is awaited if it can be."""
         return await self._steps.step(name, True, function, None if conn is None else Transaction(conn), transaction)
 
     async def transaction_async(self, name: str, function: Callable[[Any], object], using: Using) -> Any:
-        return await self._steps.step(name, True, function, Transaction(using, self), None)
+        return await self._steps.step(name, True, function, Transaction(using, self), True)
 
     async def sleep_async(self, name: str, seconds: Duration) -> None:
         await self._steps.sleep(name, True, seconds)
@@ -219,9 +212,9 @@ class Job(Delivery[T]):
         return await self._steps.wait_for_signal(name, True, timeout)
 
     async def children_async(
-        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = _RUN, timeout: Duration | None = None
+        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure | None = None, timeout: Duration | None = None
     ) -> list[JobResult]:
-        return await self._steps.children(name, True, jobs, None if on_failure is _RUN else on_failure, timeout)
+        return await self._steps.children(name, True, jobs, on_failure, timeout)
 
     async def needs_async(self) -> dict[str, JobResult]:
         return await self._steps.needs(True)

@@ -56,7 +56,6 @@ def to_headers(headers: Headers | None) -> str | None:
 
 
 def with_type(headers: Headers | None, name: str | None) -> Headers | None:
-    """As a header, the type also reaches a server of version 1.2."""
     return headers if name is None else {**(headers or {}), TYPE_HEADER: to_name(name)}
 
 

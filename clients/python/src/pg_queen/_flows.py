@@ -12,7 +12,6 @@ from uuid import UUID
 from . import _calls
 from ._calls import Call, JobInfo, NewJob, Rows
 from ._codec import DEFAULT, Codec, CodecOption, peek, resolve_codec, seal
-from ._defaults import app_defaults, warn_of_trap
 from ._drivers import Connection, awaitable, blocking, execute, execute_async
 from ._encoding import Duration, interval, seconds, to_choice, to_content, to_json, to_name
 from ._tracing import with_trace
@@ -69,26 +68,18 @@ def enqueue_flow(
 ) -> Call[list[UUID | Any]]:
     """Adds jobs that need each other in the connection's transaction, and returns their ids in the same order.
 
-    queue is for those that name none. With duplicates="flow", a duplicate also drops the jobs that are connected with
-    it, whose ids are then None. Without the argument, the defaults of the App decide, or QUEEN_DEFAULTS.
+    queue is for those that name none. A duplicate also drops the jobs that are connected with it, whose ids are then
+    None. With duplicates="job", those are enqueued.
     """
     elements = _calls.listed(jobs)
     if not all(isinstance(job, NewJob) for job in elements):
         raise TypeError("each job of a flow must be a NewJob: write NewJob(message, name=..., needs=[...])")
     queues = {getattr(job, "queue", None) or queue for job in elements}
-    chosen = app_defaults().get("duplicates") if duplicates is None else to_choice(duplicates, "job", "flow")
-    keyed = [job for job in elements if isinstance(job, NewJob) and job.dedup_key is not None]
-
-    def parse(rows: Rows) -> list[UUID | Any]:
-        for job, (_, its_queue, is_duplicate) in zip(elements, rows, strict=True):
-            if is_duplicate and not chosen and getattr(job, "needs", None):
-                warn_of_trap(its_queue, "duplicates", "the jobs that a duplicate needs are enqueued again")
-        return [row[0] and UUID(row[0]) for row in rows]
-
+    options = None if duplicates is None else to_json({"duplicates": to_choice(duplicates, "job", "flow")})
     return Call(
-        "SELECT message_id::text, queue, duplicate FROM queen.enqueue_flow(%s::text::jsonb, %s::text::jsonb)",
-        [flow_json(elements, queue, resolve_codec(codec)), _options(duplicates=keyed and chosen == "flow" and chosen)],
-        parse,
+        "SELECT message_id::text FROM queen.enqueue_flow(%s::text::jsonb, %s::text::jsonb)",
+        [flow_json(elements, queue, resolve_codec(codec)), options],
+        lambda rows: [row[0] and UUID(row[0]) for row in rows],
         route=("flow", [to_name(name) for name in queues if name]),
     )
 
@@ -116,7 +107,7 @@ def _signal(
     text = None if value is None else seal(resolve_codec(codec), to_json(value))[0]
     return Call(
         f"SELECT queen.{start}, %s::text, %s::text::jsonb, %s::text::jsonb)" if job else "",
-        [to_name(queue), job, to_name(name), text, _options(keep=bool(keep))],
+        [to_name(queue), job, to_name(name), text, to_json({"keep": True}) if keep else None],
         lambda rows: rows[0][0] if rows else "absent",
     )
 
@@ -129,12 +120,6 @@ def forget_failure(queue: str, job_id: UUID | str, step: str) -> Call[int]:
         [to_name(queue), known, to_name(step)],
         lambda rows: rows[0][0] if rows else 0,
     )
-
-
-def _options(**options: object) -> str | None:
-    """Leaves out those that are not in use, since version 1.3 would refuse them."""
-    used = {name: value for name, value in options.items() if value}
-    return to_json(used) if used else None
 
 
 def list_steps(

@@ -17,7 +17,7 @@ class OwnCommits:
     """Of one lease. Whether the transactions have in fact committed is for the server to find out."""
 
     server_run: str | None = None
-    """Version 1.3 gives none, and cannot check."""
+    """None for a job or message that a test has made up."""
     is_completed: bool = False
     acked: int | None = None
     steps: StepSet = field(default_factory=set)

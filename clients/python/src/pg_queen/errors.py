@@ -7,6 +7,8 @@ import sys
 import traceback
 import warnings
 
+NEEDED_VERSION = "2.0"  # of the extensions queen and queen_cluster
+
 _LONGEST_SUMMARY = 2000
 _LONGEST_STACK = 16000
 _LIBRARIES = {"pg_queen", "asgiref", "celery", "contextlib", "django", "kombu", "sqlalchemy"}
@@ -83,6 +85,13 @@ def sqlstate(error: BaseException) -> str | None:
     return getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None)
 
 
+def is_outdated(version: str) -> bool:
+    def numbers(text: str) -> list[int]:
+        return [int(number) for number in re.findall(r"\d+", text)]
+
+    return numbers(version) < numbers(NEEDED_VERSION)
+
+
 def translate(error: BaseException, database: str | None = None) -> Error | None:
     """Returns an error that says what to do, if queen is missing, too old, or closed to the role."""
     state = sqlstate(error)
@@ -93,18 +102,14 @@ def translate(error: BaseException, database: str | None = None) -> Error | None
         if "queen_cluster" in summary:
             return NotInstalled(f"{which} does not have the extension queen_cluster: connect to a proxy of the cluster")
         return NotInstalled(f"{which} does not have the extension queen: run CREATE EXTENSION queen")
-    if state == "42883" and (match := re.search(r"(queen\w*)\.(enqueue_flow|signal_job|list_steps|wait_job)", summary)):
-        return Outdated(f"{match[2]} needs {match[1]} 1.3: install it and run ALTER EXTENSION {match[1]} UPDATE")
-    if state == "42883" and (match := re.search(r"(queen\w*)\.(signal_by_key|forget_failure|\w+_results)", summary)):
-        return Outdated(f"{match[2]} needs {match[1]} 1.4: install it and run ALTER EXTENSION {match[1]} UPDATE")
     if state == "2D000" and "wait_job" in text:
         return Error("wait_job cannot wait in a transaction: use a connection in autocommit mode")
-    if state == "42883" and "queen_cluster." in summary:
-        return Outdated(f"pg-queen needs queen_cluster 1.2: run ALTER EXTENSION queen_cluster UPDATE ({summary})")
-    if (state == "42883" and "queen." in summary) or (state in ("42804", "55000") and "EXTENSION queen UPDATE" in text):
+    is_missing = state == "42883" and re.search(r"queen(_cluster)?\.", summary)
+    if is_missing or (state == "55000" and "EXTENSION queen UPDATE" in text):
+        name = "queen_cluster" if "queen_cluster" in summary else "queen"
         return Outdated(
-            "pg-queen needs version 1.2 of the extension queen: install it on the server and run "
-            f"ALTER EXTENSION queen UPDATE, or CREATE EXTENSION queen if the database has none ({summary})"
+            f'this library needs version {NEEDED_VERSION} of the extension "{name}": run ALTER EXTENSION {name} UPDATE,'
+            f" or CREATE EXTENSION {name} if the database has none ({summary})"
         )
     if state == "42501":
         schema = "queen_cluster" if "queen_cluster" in text or "queen_proxy" in text else "queen"

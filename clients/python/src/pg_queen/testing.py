@@ -22,13 +22,12 @@ from ._deliveries import Job, Message
 from ._drivers import Connection, awaitable, blocking, execute, execute_async, nesting
 from ._encoding import Headers, to_name, with_type
 from ._steps import Test
-from ._steps.store import LOAD
 from ._threads import run_now
 from ._worker.handling import Resolve, awaited, handle
 from ._worker.leases import STEP_LOST, STOPPED, UNSTARTED, WAITING, Lease
-from ._worker.protocol import Result, encode, explain
+from ._worker.protocol import Result, encode
 from ._worker.task import Task
-from .errors import Error, Lost, NotAllowed, Outdated, sqlstate, warn
+from .errors import Error, Lost, NotAllowed, sqlstate, warn
 
 __all__ = [
     "assert_enqueued",
@@ -46,11 +45,9 @@ __all__ = [
 T = TypeVar("T")
 _Run: TypeAlias = Callable[[Call[Any]], Awaitable[Any]]
 
-_WAITING = "scheduled, ready, retrying"
+_WAITING = "scheduled, ready, retrying, waiting"
 _ANY: Any = object()
-_ABOUT_TEST: Call[Any] = Call(
-    "SELECT txid_current()::text, has_function_privilege(to_regproc('queen.load_steps'), 'EXECUTE')", []
-)
+_TRANSACTION_ID: Call[str] = Call("SELECT txid_current()::text", [], _calls.first_value)
 
 
 def _of_type(jobs: list[JobInfo], name: str | None) -> list[JobInfo]:
@@ -157,10 +154,7 @@ async def _take(run: _Run, handler: Handler) -> list[Lease]:
         " FROM queen.worker_take(NULL, ARRAY[%s::text], NULL, %s::text::integer) taken"
     )
     call: Call[str] = Call(sql, [handler.queue, str(handler.batch_size or 1)], _calls.first_value)
-    try:
-        result: Result = json.loads(await run(call))
-    except Outdated as error:
-        raise explain(error) from error.__cause__
+    result: Result = json.loads(await run(call))
     for problem in result["problems"]:
         raise (NotAllowed if problem["sqlstate"] == "42501" else Error)(problem["error"])
     return [Lease(handler, taken) for taken in result["deliveries"]]
@@ -182,12 +176,10 @@ async def _run_jobs(
     replay: bool,
 ) -> int:
     handlers = [handler for handler in app._handlers_of(queues) if handler.group is None]
-    if replay:
-        handlers = [replace(it, step_options={**it.step_options, "stop_between_steps": True}) for it in handlers]
     if not handlers:
         warn("run_jobs has no handler of a work queue to run. For a log, commit and run Worker(app, burst=True)")
     for handler in handlers if scheduled else ():
-        for job in await run(_calls.list_jobs(handler.queue, "scheduled, retrying")):
+        for job in await run(_calls.list_jobs(handler.queue, "scheduled, retrying, waiting")):
             if job.state != "waiting" or (job.wait_reason in ("sleep", "signal") and job.wait_until):
                 await run(_calls.run_job(handler.queue, job.id))
     # A job that has failed or is postponed runs again only after Retry(0). So the count does not depend on the speed of
@@ -220,13 +212,11 @@ def _may_run_again(lease: Lease) -> bool:
 async def _handle_with_steps(conn: Connection, run: _Run, resolve: Resolve, task: Task, replay: bool) -> None:
     """Repeats the calls that a wait has rolled back on its way out, since a worker would have made them elsewhere."""
     calls: list[Call[Any]] = []
-    ((transaction_id, can_load),) = await run(_ABOUT_TEST)
+    transaction_id = await run(_TRANSACTION_ID)
 
     async def run_step(call: Call[Any], is_async: bool) -> Any:
         if not is_async and resolve is awaited:
             raise TypeError("run_jobs_async needs the steps named *_async; for a plain handler, use run_jobs")
-        if call.sql == LOAD and not can_load:  # the server's own error would end the test's transaction
-            raise Outdated
         if is_async and resolve is not awaited and (asgiref := sys.modules.get("asgiref.sync")):
             answer = await asgiref.sync_to_async(execute)(conn, call)
         else:

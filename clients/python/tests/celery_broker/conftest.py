@@ -55,7 +55,7 @@ def prefork(database):
 
 @pytest.fixture(scope="session")
 def threads(database):
-    yield from shared_worker("threads", broker_transport_options={"reset_retries": True}, broker_heartbeat=10)
+    yield from shared_worker("threads", broker_heartbeat=10)
 
 
 @pytest.fixture(scope="session")

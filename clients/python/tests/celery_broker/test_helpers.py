@@ -57,5 +57,5 @@ def test_run_tasks_can_leave_failures_as_dead_letters(shop, conn, queue):
     shop.tasks["add"].delay(1, None)
     shop.send_task("unknown")
     assert run_tasks(conn, shop, queue, raise_errors=False) == 2
-    first, second = conn.execute("SELECT error FROM queen.list_dead(%s) ORDER BY message ->> 'task'", [queue])
+    first, second = conn.execute("SELECT error FROM queen.search_dead(%s) ORDER BY message ->> 'task'", [queue])
     assert "TypeError" in first[0] and "NotRegistered" in second[0]

@@ -16,7 +16,7 @@ from kombu.exceptions import EncodeError
 from shop import make_app, sql
 from workers import PATIENCE, Role, Worker, cancel, create_queue, dead_letter, jobs, open_gate, runs, unique, until
 
-from pg_queen import Error, NotAllowed, Outdated
+from pg_queen import Error, NotAllowed
 from pg_queen.celery import _result_waits, using
 from pg_queen.celery.testing import run_tasks
 
@@ -304,13 +304,15 @@ def test_a_role_without_the_right_is_told_so_before_a_task_runs(queue):
 def test_a_worker_waits_for_the_extension_s_update():
     sql(f"CREATE DATABASE {(name := unique('old'))}")
     with psycopg.connect(dbname=name, autocommit=True) as conn:
-        conn.execute("CREATE EXTENSION queen VERSION '1.3'")
+        conn.execute("CREATE EXTENSION queen")
+        (version,) = conn.execute("SELECT extversion FROM pg_extension WHERE extname = 'queen'").fetchone()
+        set_version = "UPDATE pg_extension SET extversion = %s WHERE extname = 'queen'"
+        conn.execute(set_version, ["1.4"])
         result = Shop("celery", f"queen:///{name}").add.delay(1, 2)
-        with pytest.raises(Outdated, match="ALTER EXTENSION queen UPDATE"):
-            result.get(PATIENCE)
         with Worker("celery", settings=settings_for("celery", broker_url=f"queen:///{name}")) as worker:
-            until(lambda: "1.4 for results" in worker.log())
-            conn.execute("ALTER EXTENSION queen UPDATE")
+            until(lambda: "has version 1.4, but this library needs 2.0" in worker.log())
+            assert conn.execute("SELECT state FROM queen.list_jobs('celery')").fetchall() == [("ready",)]
+            conn.execute(set_version, [version])
             assert result.get(PATIENCE) == 3
     sql(f"DROP DATABASE {name} WITH (FORCE)")
 

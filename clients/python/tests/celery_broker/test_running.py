@@ -142,12 +142,11 @@ def test_a_retry_with_another_queue_or_key_or_a_distant_time_is_a_new_job(app, p
     assert retry({"dedup_key": (key := unique())}, dedup_key=key) == ["retrying"]
 
 
-def test_a_dead_letter_gets_its_retries_back_only_with_reset_retries(app, threads, solo):
-    for worker, expected in [(threads, 6), (solo, 4)]:
-        result = app.send_task("autoretry", [token := unique()], queue=worker.queue)
-        sql("SELECT queen.run_job(%s, %s)", worker.queue, dead_letter(worker.queue, result)["message_id"])
-        dead_letter(worker.queue, result)
-        assert len(runs(token)) == expected
+def test_a_dead_letter_gets_its_retries_back(app, threads):
+    result = app.send_task("autoretry", [token := unique()], queue=threads.queue)
+    sql("SELECT queen.run_job(%s, %s)", threads.queue, dead_letter(threads.queue, result)["message_id"])
+    dead_letter(threads.queue, result)
+    assert len(runs(token)) == 6
 
 
 def test_a_task_sends_at_once_but_its_callback_commits_with_its_outcome(app, worker, queue):
@@ -172,18 +171,6 @@ def test_a_task_whose_callback_is_refused_is_a_dead_letter_after_one_run(app, so
 
 def test_context_variables_end_with_their_task(app, worker):
     assert not any(app.send_task("swap_customer", ["ada"], queue=worker.queue).get(PATIENCE) for _ in range(3))
-
-
-def test_a_task_that_a_lost_worker_of_1_2_had_started_is_not_run_again(app, solo):
-    with psycopg.connect() as conn:
-        message = json.dumps({"task": "record", "args": [token := unique()], "task_id": token})
-        conn.execute("SELECT queen.enqueue(%s, %s, priority => 'high')", [solo.queue, message])
-        conn.execute(
-            "SELECT queen.schedule('celery.started', message_id::text, 'null', delay => '7 days'),"
-            " queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue(%s)",
-            [solo.queue],
-        )
-    assert "does not have acks_late" in dead_letter(solo.queue, token)["last_error"] and not runs(token)
 
 
 def test_the_server_shows_the_worker(prefork):

@@ -26,7 +26,7 @@ def url():
         ("queue_name_prefix", "queen.tenant"),
         ("visibility_timeout", "leases"),
         ("priority_steps", '"priorities"'),
-        ("reset_retry", "did you mean 'reset_retries'"),
+        ("join_atomics", "did you mean 'join_atomic'"),
         ("region", "another broker"),
     ],
 )

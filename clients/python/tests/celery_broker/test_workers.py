@@ -183,16 +183,15 @@ def test_a_scheduled_task_stays_revoked_though_no_worker_has_heard_of_it(app, qu
 
 @pytest.mark.any_celery
 def test_losing_the_connection_in_the_middle_of_a_batch_leaves_no_job_stuck(app, queue, monkeypatch):
-    app.send_task("add", queue=queue, priority=0)
-    sql("SELECT queen.retry(message_id, receipt, '0') FROM queen.dequeue(%s)", queue)
+    app.send_task("add", queue=queue, priority=0, eta="2001-01-01T00:00:00+00:00")
     app.send_task("add", queue=queue, priority=9)
 
     def lose_connection(*_):
         monkeypatch.undo()
         raise ConnectionLost("the server has closed the connection")
 
-    # The second job has been delivered before, so the worker asks whether it had started.
-    monkeypatch.setattr(_calls, "fail_if_marked", lose_connection)
+    # The second job has an eta, so the worker asks whether it was revoked.
+    monkeypatch.setattr(_calls, "find_revoked", lose_connection)
     received = []
     with app.connection() as conn:
         channel = conn.channel()
@@ -260,7 +259,7 @@ def test_exchanges_route_and_a_stopped_worker_leaves_nothing_behind(app):
         assert worker.wait() == 0
     assert not sql(groups, worker.node)
     assert sql("SELECT queen.drop_queue(%s)", f"{worker.node}.dq2") == [(True,)]
-    assert not sql("SELECT 1 FROM queen.list_queues() WHERE queue ~ '@|pidbox|celeryev|-' AND kind = 'work'")
+    assert not sql("SELECT 1 FROM queen.describe_queues() WHERE queue ~ '@|pidbox|celeryev|-' AND kind = 'work'")
 
 
 @pytest.mark.any_celery

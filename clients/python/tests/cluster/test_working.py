@@ -233,7 +233,7 @@ def test_a_node_that_was_away_at_the_start_gets_the_declarations(rig, name, jobs
         rig.nodes[1].start()
         rig.await_nodes()
     query = "SELECT options -> 'max_delivery_attempts' FROM queen.describe_queues(%s)"
-    until(lambda: rig.on_nodes(query, queue) == [[7], [7]] and rig.sql("SELECT 1 FROM list_crons(%s)", queue))
+    until(lambda: rig.on_nodes(query, queue) == [[7], [7]] and rig.sql("SELECT 1 FROM list_cron_rules(%s)", queue))
     rig.put(1, queue, 2)
     assert seen.next().node == 1
 
@@ -309,7 +309,7 @@ def test_a_cluster_lends_the_transaction_of_a_step_or_handler(rig, name, jobs, s
     def write(conn):
         return conn.execute("INSERT INTO effects VALUES (%s, 1)", [name]).rowcount
 
-    work = partial(jobs.work, name, options={"keep_finished": "1 day"}, strict_steps=True)
+    work = partial(jobs.work, name, options={"keep_finished": "1 day"})
     if as_step:
         work()(lambda job: [job.transaction("write", write, using=cluster), job.wait_for_signal("go")][0])
     else:
@@ -326,9 +326,9 @@ def test_a_flow_runs_on_its_node(rig, name, jobs, start, cluster):
     def handler(job):
         if job.message:
             return job.message
-        with cluster.transaction(job) as conn:
-            job.step("write", lambda: conn.execute("INSERT INTO effects VALUES (%s, 1)", [name]).rowcount, conn)
-            job.step("flow", lambda: len(pg_queen.enqueue_flow(conn, [pg_queen.NewJob(1, queue=f"{name}1")])), conn)
+        insert, flow = "INSERT INTO effects VALUES (%s, 1)", [pg_queen.NewJob(1, queue=f"{name}1")]
+        job.transaction("write", lambda conn: conn.execute(insert, [name]).rowcount, using=cluster)
+        job.transaction("flow", lambda conn: len(pg_queen.enqueue_flow(conn, flow)), using=cluster)
         job.children("new", [pg_queen.NewJob(1, queue=f"{name}2")], timeout=0)
         return [job.needs()["a"].result, job.children("b", [2])[0].result, job.wait_for_signal("c")]
 
@@ -338,5 +338,5 @@ def test_a_flow_runs_on_its_node(rig, name, jobs, start, cluster):
     assert pg_queen.signal_job(cluster, name, last, "c", 3) == "signalled"
     assert pg_queen.wait_job(cluster, name, last, PATIENCE).result == [1, 2, 3]
     assert len(pg_queen.list_steps(cluster, name, last, only="steps")) == 6
-    assert rig.on_nodes("SELECT count(*) FROM queen.list_queues() WHERE queue ^@ %s", name) == [[3], [3]]
+    assert rig.on_nodes("SELECT count(*) FROM queen.describe_queues() WHERE queue ^@ %s", name) == [[3], [3]]
     assert sorted(rig.on_nodes("SELECT n FROM effects WHERE queue = %s", name)) == [[], [1]]

@@ -1,4 +1,3 @@
-import psycopg
 import pytest
 
 import pg_queen
@@ -20,15 +19,6 @@ def test_every_way_to_enqueue_takes_a_type(db, q, jobs, drain):
     assert {job.message: job.type for job in testing.enqueued_jobs(db, q.name)} == {6: "later", 7: "rule", 8: "rule"}
     with pytest.raises(ValueError, match="no valid name"):
         pg_queen.enqueue(db, q.name, 9, type="")
-
-
-def test_a_type_reaches_the_extension_at_1_2(db):
-    db.execute("CREATE DATABASE types_1_2")
-    with psycopg.connect(dbname="types_1_2") as old:
-        old.execute("CREATE EXTENSION queen VERSION '1.2'")
-        (job_id,) = pg_queen.enqueue_many(old, "mail", [NewJob(1, type="welcome", priority="low")])
-        assert pg_queen.get_job(old, "mail", job_id).type == "welcome"
-    db.execute("DROP DATABASE types_1_2 WITH (FORCE)")
 
 
 def test_the_helpers_select_by_type(db, q):

@@ -82,7 +82,8 @@ def test_a_job_gets_the_results_of_its_needs_and_children(q, other, jobs, play):
     @jobs.work(q.name)
     def parent(job):
         parts = [NewJob(n, queue=other.name, max_attempts=1) for n in (job.needs()["first"].result, 0, 1)]
-        return [job.children("none", []), *([it.state, it.result] for it in job.children("parts", parts))]
+        ends = job.children("parts", parts, on_failure="run")
+        return [job.children("none", []), *([it.state, it.result] for it in ends)]
 
     flow = [NewJob(3, queue=other.name, name="first"), NewJob(b"last", needs=["first"])]
     _, last = enqueue_flow(conn, flow, queue=q.name)
@@ -132,9 +133,8 @@ def connect(driver):
     return (conn := need(driver).connect("")), lambda sql: conn.cursor().execute(sql)
 
 
-@pytest.mark.parametrize("joins", [False, True])
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2", "sqlalchemy"])
-def test_a_step_commits_with_its_data(db, q, jobs, drain, table, driver, joins):
+def test_a_step_commits_with_its_data(db, q, jobs, drain, table, driver):
     @jobs.work(q.name)
     def handler(job):
         conn, run = connect(driver)
@@ -144,8 +144,6 @@ def test_a_step_commits_with_its_data(db, q, jobs, drain, table, driver, joins):
             return 1 / n
 
         with closing(conn):
-            if joins:
-                run("SELECT 1")
             with suppress(ZeroDivisionError):
                 job.step("zero", lambda: write(0), conn)
             job.step("one", lambda: write(job.attempt), conn)
@@ -157,7 +155,7 @@ def test_a_step_commits_with_its_data(db, q, jobs, drain, table, driver, joins):
 
     job_id = enqueue(db, q.name, 1)
     drain()
-    assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("waiting", [2 if joins else 1, 10])
+    assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("waiting", [1, 10])
 
 
 def test_a_wait_outlasts_the_rollback_that_it_causes(q, jobs, play):
@@ -267,7 +265,7 @@ def wait_before_the_commit(job):
         (lambda job: job.step("a", set), "dead", "cannot be saved"),
         (lambda job: job.children("a", [1]), "retrying", "NotAllowed"),
         (lambda job: job.step("a", lambda: job.sleep("b", 1)), "dead", "inside a step"),
-        (wait_before_the_commit, "dead", "is still open"),
+        (wait_before_the_commit, "dead", "inside an open transaction"),
     ],
 )
 def test_mistakes_are_named(db, q, jobs, drain, role, handler, state, error):

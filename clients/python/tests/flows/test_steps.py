@@ -1,4 +1,4 @@
-"""The slips that ordinary code makes with steps, with the defaults of 1.4 and without them."""
+"""The slips that ordinary code makes with steps."""
 
 import asyncio
 import builtins
@@ -10,9 +10,8 @@ from decimal import Decimal
 from functools import partial
 from uuid import UUID
 
-import psycopg
 import pytest
-from support import PATIENCE, Reports, Scrambler, until
+from support import PATIENCE, Scrambler, until
 
 import pg_queen
 from pg_queen import NewJob, enqueue, enqueue_flow, get_job, list_steps, signal_by_key, signal_job, wait_job
@@ -32,11 +31,6 @@ class OutOfStock(Exception):
 
 def fail(error):
     raise error
-
-
-@pytest.fixture
-def jobs():
-    return pg_queen.App(defaults="1.4")
 
 
 @pytest.fixture(autouse=True)
@@ -179,34 +173,6 @@ def test_a_replay_reads_its_steps_in_one_call(db, q, jobs, drain, step_calls):
         assert signal_job(db, q.name, job_id, "go") == "signalled"
     drain()
     assert (get_job(db, q.name, job_id).state, len(step_calls)) == ("completed", 30 + 3 + 3)
-
-
-def test_steps_work_on_the_extension_at_1_3(db, jobs, drain):
-    charges = []
-
-    @jobs.work("orders", options={"keep_finished": HOUR})
-    def handler(job):
-        job.step("charge", lambda: charges.append(1) or (job.attempt > 1 or fail(pg_queen.Retry(0))))
-        return job.wait_for_signal("go")
-
-    db.execute("CREATE DATABASE steps_1_3")
-    with psycopg.connect(dbname="steps_1_3", autocommit=True) as old:
-        old.execute("CREATE EXTENSION queen VERSION '1.3'")
-        job_id = enqueue(old, "orders", 1)
-        drain("dbname=steps_1_3")
-        signal_job(old, "orders", job_id, "go", 7)
-        drain("dbname=steps_1_3")
-        assert (get_job(old, "orders", job_id).result, charges) == (7, [1, 1])
-        with old.transaction(force_rollback=True):
-            pg_queen._steps.store._load_again_at.clear()
-            job_id = enqueue(old, "orders", 1)
-            run_jobs(old, jobs, raise_errors=False)
-            signal_job(old, "orders", job_id, "go", 8)
-            run_jobs(old, jobs)
-            assert get_job(old, "orders", job_id).result == 8
-        with pytest.raises(pg_queen.Outdated, match="1.4"):
-            signal_by_key(old, "orders", "key", "go")
-    db.execute("DROP DATABASE steps_1_3 WITH (FORCE)")
 
 
 def test_a_job_can_wait_again_and_be_signalled_by_its_key(db, q, jobs, play):
@@ -362,19 +328,11 @@ def test_a_retried_child_lets_its_parent_finish(db, q, other, jobs, drain):
     assert until(lambda: drain() or get_job(db, q.name, job_id).result) == "completed"
 
 
-def test_a_duplicate_flow_adds_nothing(db, q, monkeypatch):
-    monkeypatch.setattr("pg_queen._defaults._version_of_app", None)
+def test_a_duplicate_flow_adds_nothing(db, q):
     flow = [NewJob("charge", name="charge"), NewJob("receipt", needs=["charge"], dedup_key="order-17")]
     _, receipt = enqueue_flow(db, flow, queue=q.name)
-    assert enqueue_flow(db, flow, queue=q.name, duplicates="flow") == [None, receipt]
-    with pytest.warns(RuntimeWarning, match="duplicates='flow'"):
-        assert None not in enqueue_flow(db, flow, queue=q.name)
-    monkeypatch.setenv("QUEEN_DEFAULTS", "1.4")
     assert enqueue_flow(db, flow, queue=q.name) == [None, receipt]
-    monkeypatch.delenv("QUEEN_DEFAULTS")
-    pg_queen.App(defaults="1.4")
-    pg_queen.App()
-    assert enqueue_flow(db, flow, queue=q.name) == [None, receipt]
+    assert None not in enqueue_flow(db, flow, queue=q.name, duplicates="job")
 
 
 def test_each_step_has_its_own_key(db):
@@ -383,50 +341,6 @@ def test_each_step_has_its_own_key(db):
     assert job.step("Zoë", job.step_key) == job.step_key("Zoë") == expected != job.step_key("refund")
     with pytest.raises(ValueError, match="outside a step"):
         job.step_key()
-
-
-def go_past_a_failure(job):
-    with suppress(KeyError):
-        job.step("ship", lambda: fail(KeyError()))
-    job.step("refund", int)
-
-
-def step_while_stopping(job):
-    job._steps.is_stopping = lambda: True
-    job.step("a", int)
-
-
-def step_in_a_transaction(job):
-    with psycopg.connect() as conn, conn.transaction():
-        job.step("a", int, conn)
-
-
-TRAPS = {
-    "save_failures": go_past_a_failure,
-    "reset_attempts": lambda job: job.step("a", lambda: job.attempt > 1 or fail(pg_queen.Retry(0))),
-    "stop_between_steps": step_while_stopping,
-    "strict_steps": step_in_a_transaction,
-    "on_child_failure": lambda job: job.children("parts", [None]),
-}
-
-
-@pytest.mark.parametrize("is_chosen", [False, True])
-@pytest.mark.parametrize("option", TRAPS)
-def test_without_the_defaults_a_trap_gives_one_warning(db, q, recwarn, option, is_chosen):
-    app, ends = pg_queen.App(defaults="1.3"), Reports()
-    chosen = {option: "run" if option == "on_child_failure" else False} if is_chosen else {}
-    app.work(q.name, **chosen)(lambda job: ends.put(TRAPS[option](job)) if job.message else fail(pg_queen.Fail()))
-    pg_queen.enqueue_many(db, q.name, [1, 2])
-    until(lambda: pg_queen.Worker(app, burst=True).run() or ends.qsize() == 2)
-    texts = [str(it.message) for it in recwarn if it.category is RuntimeWarning]
-    assert [f"{option}=" in text for text in texts] == ([] if is_chosen else [True])
-
-
-def test_unknown_options_are_refused(jobs):
-    with pytest.raises(TypeError, match="strict_step"):
-        pg_queen.App(strict_step=True)
-    with pytest.raises(ValueError, match="wake_on must be 'step' or 'any'"):
-        jobs.work("orders", wake_on="all")
 
 
 @dataclass(frozen=True, slots=True)
@@ -548,17 +462,6 @@ def test_a_step_that_a_task_group_has_cancelled_stays_cancelled(db, q, jobs, dra
     assert events == ["ship", [KeyError], [KeyError]]
 
 
-def test_the_extension_at_1_3_lets_no_handler_go_past_a_failure(db, jobs, drain):
-    jobs.work("past", options={"retry_delay": HOUR})(go_past_a_failure)
-    db.execute("CREATE DATABASE failures_1_3")
-    with psycopg.connect(dbname="failures_1_3", autocommit=True) as old:
-        old.execute("CREATE EXTENSION queen VERSION '1.3'")
-        job_id = enqueue(old, "past", 1)
-        drain("dbname=failures_1_3")
-        assert "needs queen 1.4" in get_job(old, "past", job_id).last_error and not list_steps(old, "past", job_id)
-    db.execute("DROP DATABASE failures_1_3 WITH (FORCE)")
-
-
 def test_trouble_with_a_saved_step_cannot_be_compensated(db, q, jobs, drain):
     codec, refunds = Scrambler(), []
 
@@ -577,19 +480,18 @@ def test_trouble_with_a_saved_step_cannot_be_compensated(db, q, jobs, drain):
     assert (get_job(db, q.name, job_id, codec=codec).result, refunds) == ("shipped", [])
 
 
-def test_a_role_that_may_not_load_its_steps_replays_them_one_by_one(db, q, jobs, drain, role):
-    conninfo, events = role("consumer"), []
-    db.execute(f"REVOKE ALL ON FUNCTION queen.load_steps FROM {conninfo.removeprefix('user=')}")
+def test_large_results_are_replayed_one_by_one(db, q, jobs, drain, step_calls):
+    large, events = "x" * (9 << 20), []  # load_steps has room for only one
 
     @jobs.work(q.name)
     def handler(job):
-        with suppress(KeyError):
-            job.step("ship", lambda: events.append("ship") or fail(KeyError()))
-        events.append(job.transaction("refund", lambda _: ({1: 2}, 1e22), using=partial(psycopg.connect, conninfo)))
-        return [job.wait_for_signal("go", timeout) for timeout in (0, HOUR)]
+        saved = job.step("render", lambda: events.append("render") or large)
+        return [saved == large, *(job.wait_for_signal("go") == large for _ in range(2))]
 
     job_id = enqueue(db, q.name, 1)
-    drain(conninfo)
-    signal_job(db, q.name, job_id, "go", 7)
-    drain(conninfo)
-    assert (get_job(db, q.name, job_id).result, events) == ([None, 7], ["ship", *[[{"1": 2}, 10**22]] * 2])
+    for _ in range(2):
+        drain()
+        signal_job(db, q.name, job_id, "go", large)
+    step_calls.clear()
+    drain()
+    assert (get_job(db, q.name, job_id).result, events, len(step_calls)) == ([True] * 3, ["render"], 1 + 2)

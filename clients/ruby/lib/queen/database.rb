@@ -3,16 +3,14 @@
 module Queen
   # Calls queen on the application's own connection, and so in its transaction.
   module Database
-    VERSION_QUERY = "SELECT current_database() AS database, " \
-                    "(SELECT extversion FROM pg_extension WHERE extname = 'queen') AS version"
-
-    INSTALL = "Run CREATE EXTENSION queen, or ALTER EXTENSION queen UPDATE"
+    INSTALL = 'Add enable_extension "queen" to a migration, or run CREATE EXTENSION queen as a superuser'
+    UPDATE = "Run ALTER EXTENSION queen UPDATE"
     # By SQLSTATE.
     ADVICE = {
       "42501" => "As the extension's owner, run SELECT queen.grant_producer('ROLE') to let a role enqueue, and " \
                  "SELECT queen.grant_consumer('ROLE') to let it work. To run scheduled jobs in tests, use grant_admin",
       "42809" => "Jobs need a work queue; Queen.push and Queen::Consumer need a log queue",
-      "42883" => INSTALL,
+      "42883" => "#{UPDATE}, or CREATE EXTENSION queen",
       "3F000" => INSTALL
     }.freeze
 
@@ -25,20 +23,10 @@ module Queen
       def value(*arguments) = Database.value(*arguments, pool:)
     end
 
-    # Null before version 1.4. To try the call instead could abort the application's transaction.
-    MAY_LOAD = "SELECT has_function_privilege(to_regproc('queen.load_steps'), 'EXECUTE')"
-    SECONDS_TO_ASK_AGAIN = 10
-
-    @checked = ObjectSpace::WeakMap.new
-    @may_load = Concurrent::Map.new
-
     class << self
       # Returns the rows as hashes. exec_query bypasses the query cache, and prepares no statement.
       def query(sql, *values, pool: Pools.home)
-        pool.with_connection do |connection|
-          @checked[pool] ||= check_version(connection.exec_query(VERSION_QUERY, "SCHEMA").first)
-          connection.exec_query(sql, "Queen", values).to_a
-        end
+        pool.with_connection { |connection| connection.exec_query(sql, "Queen", values).to_a }
       rescue ActiveRecord::StatementInvalid => e
         raise explain(e.cause) || e
       end
@@ -49,32 +37,6 @@ module Queen
 
       def transaction(pool, &block)
         pool.with_connection { |connection| connection.transaction(requires_new: true, &block) }
-      end
-
-      # Adds the state "waiting" to a list, unless the server has version 1.2, which would refuse it.
-      def and_waiting(states, pool: Pools.home)
-        value("SELECT to_regproc('queen.list_steps') IS NULL", pool:) ? states : "#{states}, waiting"
-      end
-
-      # Whether the role may call queen.load_steps, or nil if the server lacks that.
-      def may_load_steps(pool = Pools.home)
-        now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
-        answer, asked_at = @may_load[pool.db_config]
-        return answer if answer || (asked_at && now < asked_at + SECONDS_TO_ASK_AGAIN)
-
-        value(MAY_LOAD, pool:).tap { @may_load[pool.db_config] = [_1, now] }
-      end
-
-      def check_version(row)
-        database, version = row.values_at("database", "version")
-        if version.nil?
-          raise SetupError, "database #{database.inspect} lacks the extension queen: " \
-                            'add enable_extension "queen" to a migration, or run CREATE EXTENSION queen as a superuser'
-        end
-        return true if Gem::Version.new(version) >= Gem::Version.new("1.2")
-
-        raise SetupError, "database #{database.inspect} has queen #{version}, and activejob-queen needs 1.2 or " \
-                          "later: run ALTER EXTENSION queen UPDATE"
       end
 
       # Returns a SetupError for an error of the server that only an operator can mend, and otherwise nil.

@@ -8,9 +8,8 @@ module Queen
 
     INSERT = "SELECT message_id::text, duplicate FROM queen.enqueue_flow($1::jsonb, $2::jsonb)"
     ON_FAILURE = %w[wait run].freeze
-    TWICE = "a job is dropped as a duplicate, but those that it needs run again"
     Entry = Struct.new(:new_job, :links, :position)
-    private_constant :INSERT, :TWICE, :Entry
+    private_constant :INSERT, :Entry
 
     def initialize # :nodoc:
       @entries = {}.compare_by_identity
@@ -36,16 +35,9 @@ module Queen
       return insert_singly unless @entries.each_value.all?(&:new_job)
 
       jobs = dump
-      keyed = keyed_positions
-      choice = Configuration.safe?(:duplicates, duplicates) ? "flow" : "job"
-      Transactions.sending("enqueue_flow") do |pool|
-        # Without the option, a server of 1.4 would warn too. An older one refuses it.
-        named = keyed.any? && (choice == "flow" || !Database.may_load_steps(pool).nil?)
-        rows = Database.query(INSERT, jobs, Codec.generate(named ? { duplicates: choice } : {}), pool:)
-        dropped = keyed.any? { rows[_1]["duplicate"] }
-        Configuration.safe?(:duplicates, duplicates, "Queen.enqueue_flow") { TWICE if dropped }
-        inserted(rows)
-      end
+      duplicates = Codec.choice(:duplicates, duplicates, Configuration::CHOICES[:duplicates])
+      options = Codec.generate({ duplicates: duplicates || Configuration.choice(:duplicates) }.compact)
+      Transactions.sending("enqueue_flow") { |pool| inserted(Database.query(INSERT, jobs, options, pool:)) }
     end
 
     def dump # :nodoc:
@@ -53,17 +45,14 @@ module Queen
     end
 
     def inserted(rows) # :nodoc:
-      @entries.zip(rows) do |(job, entry), row|
+      @entries.keys.zip(rows) do |job, row|
         job.provider_job_id = row.fetch("message_id")
         job.try(:successfully_enqueued=, true)
-        job.try(:queen_inserted, entry.new_job, row)
+        job.try(:queen_duplicate=, row.fetch("duplicate"))
       end
     end
 
     private
-
-    # Only these jobs can take others with them, since a needed job has no dedup_key.
-    def keyed_positions = @entries.values.select { _1.links[:needs] && _1.new_job.fields[:dedup_key] }.map(&:position)
 
     def new_job_of(job)
       adapter = job.queue_adapter

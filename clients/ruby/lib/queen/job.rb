@@ -20,8 +20,7 @@ module Queen
       def queen_options(**options)
         Codec.time_limit(options[:time_limit]) unless options[:time_limit].is_a?(Proc)
         Dedup.scope(options[:dedup_scope])
-        Configuration::STEPS.each { |name, choices| Codec.choice(name, options[name], choices) }
-        options.assert_valid_keys(OPTIONS, Configuration::STEPS.keys, :dedup_name)
+        options.assert_valid_keys(OPTIONS, :dedup_name)
         options[:dedup_name] &&= Codec.name(options[:dedup_name])
         self.queen_defaults = queen_defaults.merge(options).freeze
       end
@@ -63,6 +62,8 @@ module Queen
       end
     end
 
+    attr_writer :queen_duplicate # :nodoc:
+
     # The delivery in progress.
     def queen
       @queen || queen_with_steps(Delivery.new({ "queue" => queue_name, "idempotency_key" => job_id }))
@@ -93,19 +94,6 @@ module Queen
       self.scheduled_at = time.to_f if time
       self.queue_name = self.class.queue_name_from_part(options[:queue]) if options[:queue]
       self.priority = options[:priority].to_i if options[:priority]
-    end
-
-    def queen_inserted(new_job, row) # :nodoc:
-      @queen_duplicate = row.fetch("duplicate")
-      Dedup.check(self, new_job)
-    end
-
-    def queen_dedup_scope # :nodoc:
-      Dedup.scope(queen_overrides.fetch(:dedup_scope, self.class.queen_defaults[:dedup_scope]))
-    end
-
-    def queen_safe?(setting, &trap) # :nodoc:
-      Configuration.safe?(setting, self.class.queen_defaults[setting], self.class, &trap)
     end
 
     # Whether a retry asks for options that only a new job can get.

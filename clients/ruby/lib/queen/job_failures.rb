@@ -95,7 +95,7 @@ module Queen
 
     # Whether a step was saved since Active Job's last retry, so that retry_on counts anew.
     def queen_progress?
-      @queen && (@queen.steps.advanced? || @queen.steps.passed > queen_steps_before) && queen_safe?(:reset_attempts)
+      @queen && (@queen.steps.advanced? || @queen.steps.passed > queen_steps_before)
     end
 
     # All that Rails or the class adds to a plain job is state, but a wait or verdict counts as no resumption.

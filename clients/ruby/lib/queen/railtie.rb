@@ -10,12 +10,14 @@ module Queen
       end
     end
 
-    # Rails 7.1 to 8.0 write the extension's schemas into schema.rb. CREATE EXTENSION fails if queen_roles is there
-    # before it, and loading the file again would fail on queen. Rails 8.1 leaves them out, but names the extension
-    # with its schema, which then does not exist.
+    # Rails 7.1 to 8.0 write the extension's schemas into schema.rb. CREATE EXTENSION fails if queen_internal or
+    # queen_roles is there before it, and loading the file again would fail on queen. Rails 8.1 leaves them out, but
+    # names the extension with its schema, which then does not exist.
     module LeaveSchemasToExtension
       def create_schema(name, **)
-        super unless name.to_s == "queen_roles" || (name.to_s == "queen" && schema_exists?("queen"))
+        return if %w[queen_internal queen_roles].include?(name.to_s)
+
+        super unless name.to_s == "queen" && schema_exists?("queen")
       end
 
       def enable_extension(name, **options)

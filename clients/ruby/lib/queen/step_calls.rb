@@ -21,9 +21,6 @@ module Queen
       @lease = lease
     end
 
-    # Whether all steps are known without asking for each.
-    def loaded? = !steps.nil?
-
     # Like look, but from the steps that were read at once, if they tell.
     def find(name, **identity)
       known(name, **identity) || Transactions.reading("await_step") { |pool| look(name, pool:, **identity) }
@@ -57,14 +54,14 @@ module Queen
     end
 
     # Saves the JSON that the block returns, and returns its value.
-    def save(name, pool, **options)
+    def save(name, pool)
       completed_before = @lease.completing?
       json = yield
       # A block that was told to stop may have done only a part of its work.
       lost if @lease.signalled? && !@lease.completing?
       # If an error follows, only the server knows whether the step has committed.
-      steps&.store([name, 1, false], { "large" => true })
-      row = insert(name, json, pool, **options.compact)
+      steps.store([name, 1, false], { "large" => true })
+      row = insert(name, json, pool)
       return Codec.parse(row["result"] || "null") if row["saved"] || (@lease.completing? && !completed_before)
 
       # A call that was repeated after its answer got lost finds its own step.
@@ -76,12 +73,9 @@ module Queen
       insert(name, json, pool, failure:)["saved"] || look(name, pool:, failure:).first == "failed" || lost
     end
 
-    # Raises what would keep a step from being saved, before its work is done.
-    def check(needs_new_server)
+    # Ends the run before a step's work if that step could not be saved.
+    def check
       lost if @lease.signalled?
-      return unless needs_new_server && repeating { Database.may_load_steps }.nil?
-
-      raise SetupError, "save_failures and reset_attempts need queen 1.4: run ALTER EXTENSION queen UPDATE"
     end
 
     def add_children(name, flow, **options)
@@ -108,19 +102,17 @@ module Queen
     end
 
     def load_steps
-      return { "steps" => [] } unless @delivery.steps?
-
-      Database.may_load_steps ? Codec.parse(query(LOAD).first["loaded"]) : {}
+      @delivery.steps? ? Codec.parse(query(LOAD).first["loaded"]) : { "steps" => [] }
     end
 
     def steps
       @loaded ||= @delivery.steps? ? repeating { load_steps } : load_steps
-      @steps ||= @loaded["steps"]&.index_by { [_1["step"], _1["round"], _1["kind"] == "failure"] }
+      @steps ||= (@loaded["steps"] || lost).index_by { [_1["step"], _1["round"], _1["kind"] == "failure"] }
     end
 
     def known(name, round: 1, failure: nil)
-      step = steps&.fetch([name, failure || round, !failure.nil?], { "outcome" => "absent" })
-      step.values_at("outcome", "result") if step && !step["large"]
+      step = steps.fetch([name, failure || round, !failure.nil?], { "outcome" => "absent" })
+      step.values_at("outcome", "result") unless step["large"]
     end
 
     # Outlasts an outage for as long as the lease does, or a step's work would be done again.

@@ -6,10 +6,9 @@ module Queen
   # The errors of one run's steps. Once the code has caught one and gone on, later runs must see it too, or a step that
   # was compensated for could succeed after all.
   class StepFailures
-    def initialize(delivery, job, calls)
+    def initialize(delivery, calls)
       @delivery = delivery
       @calls = calls
-      @job = job
       @unsaved = []
       @counts = Hash.new(0)
       @saved = {}.compare_by_identity
@@ -17,8 +16,6 @@ module Queen
 
     # Raises the error that an earlier run has saved for this call of the step, if there is one.
     def replay(name)
-      return unless @calls.loaded? || @job.queen_safe?(:save_failures)
-
       outcome, stored = @calls.find(name, failure: @counts[name] + 1)
       return unless outcome == "failed"
 
@@ -39,7 +36,6 @@ module Queen
     # To try the same step again is not to go on.
     def go_on(following)
       return if @unsaved.all? { |name, _| name == following }
-      return unless @job.queen_safe?(:save_failures) { "a step whose error was caught may run again" }
 
       while (name, error = @unsaved.first)
         json = StepError.dump(*own_chain(error))

@@ -18,28 +18,22 @@ module Queen
       raise Fail, refusal if refusal
     end
 
+    def refuse(reason)
+      @refusal ||= reason
+      check
+    end
+
     def before_any
       refuse WHOLE if @delivery.exactly_once?
       check
     end
 
     def before_wait
-      in_transaction = Pools.in_transaction.any?
-      return unless in_transaction || @delivery.current_step
-
-      strict = @job.queen_safe?(:strict_steps) { "a wait inside a transaction or a step fails, or repeats its work" }
-      refuse MISPLACED_WAIT if strict
-      raise TransactionError, MISPLACED_WAIT if in_transaction
-    end
-
-    # The block has run, so its step must be neither repeated nor taken for failed.
-    def unsavable(reason)
-      @job.queen_safe?(:strict_steps) ? refuse(reason) : raise(Fail, reason)
+      refuse MISPLACED_WAIT if Pools.in_transaction.any? || @delivery.current_step
     end
 
     def before_work(name)
       return unless Transactions.open?
-      return unless @job.queen_safe?(:strict_steps) { "a step inside a transaction is undone with it, and runs again" }
 
       refuse "step #{name.inspect} is inside a transaction, such as that of with_lock or of another step, which " \
              "could undo it: begin the transaction or take the lock inside the step, and do not nest steps"
@@ -50,25 +44,9 @@ module Queen
       refuse "a continuation cannot wait for #{name.inspect} again: use another name" if @job.queen_continuation?
     end
 
-    def after_children(jobs)
-      @job.queen_safe?(:on_child_failure) do
-        "a job goes on without its dead child, even if that is retried" if jobs.any? { _1.state == "dead" }
-      end
-    end
-
     # Whether to give the job back before its next step. Only its own thread can leave, and only from outside a step.
     def stop_here?
-      return false unless @delivery.lease.told_to_stop? && @delivery.current?
-      return false if @delivery.current_step || Pools.in_transaction.any?
-
-      @job.queen_safe?(:stop_between_steps) { "a stopping worker begins steps, and may have to interrupt one" }
-    end
-
-    private
-
-    def refuse(reason)
-      @refusal ||= reason
-      check
+      @delivery.lease.told_to_stop? && @delivery.current? && !@delivery.current_step && Pools.in_transaction.none?
     end
   end
 end

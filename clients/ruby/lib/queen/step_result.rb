@@ -3,8 +3,8 @@
 require "bigdecimal"
 
 module Queen
-  # Keeps the types in a step's result. What JSON lacks is stored as {"$queen": KIND, "value": …}, so that any later run
-  # can read it, whatever its options.
+  # Keeps the types in a step's result. What JSON lacks is stored as {"$queen": KIND, "value": …}. A result that was
+  # stored as plain JSON is read as it is.
   module StepResult
     TAG = "$queen"
     KINDS = %w[decimal indifferent symbols pairs active_job].to_h { [_1.to_sym, "ruby/#{_1}"] }.freeze

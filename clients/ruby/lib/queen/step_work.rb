@@ -8,18 +8,17 @@ module Queen
       @job = job
       @calls = calls
       @guard = guard
-      @advanced = @reset = false
+      @advanced = false
     end
 
     # Whether a step was saved, and whether queen's attempts count anew since.
     def advanced? = @advanced
-    def reset? = @reset
+    def reset? = advanced? && @delivery.attempts_used > 1
 
     # Returns the value as it is stored.
     def run(name, transaction, &block)
       work = -> { dump(name, @delivery.in_step(name, &block)) }
       stored = Transactions.stepping { |pool| transaction ? commit(name, pool, &work) : save(name, pool, &work) }
-      @reset = reset_due?
       @advanced = true
       stored
     end
@@ -44,7 +43,7 @@ module Queen
 
     # An after_commit callback may raise, or the answer to COMMIT get lost. The code must not make up for such a step.
     def committed?(name, pool, error)
-      return false if error.is_a?(Verdict) || !@delivery.lease || !@job.queen_safe?(:save_failures)
+      return false if error.is_a?(Verdict) || !@delivery.lease
 
       @calls.look(name, pool:).first == "saved"
     end
@@ -52,31 +51,18 @@ module Queen
     def save(name, pool, &work)
       return Codec.parse(work.call || "null") unless @delivery.lease
 
-      @calls.save(name, pool, reset_attempts: (true if reset_due? && !reset?), &work)
+      @calls.save(name, pool, &work)
     rescue ActiveRecord::StatementInvalid => e
-      raise unless StepCalls.too_large?(e) && @job.queen_safe?(:strict_steps)
+      raise unless StepCalls.too_large?(e)
 
-      @guard.unsavable "step #{name.inspect} cannot be saved: #{e.message}"
+      @guard.refuse "step #{name.inspect} cannot be saved: #{e.message}"
     end
 
-    def reset_due?
-      used = @delivery.attempts_used > 1
-      safe = @job.queen_safe?(:reset_attempts) do
-        "all steps share the job's attempts" if used || @job.exception_executions.present?
-      end
-      safe && used
-    end
-
+    # The block has run, so its step must be neither repeated nor taken for failed.
     def dump(name, value)
-      Result.dump_or_fail(value, "step #{name.inspect}") do |brief|
-        next StepResult.pack(brief) { substitute(name, _1) } if @job.queen_safe?(:step_results)
-
-        json = StepResult.json(brief)
-        @job.queen_safe?(:step_results) { "a step's value changes its type in JSON" unless json.eql?(brief) }
-        StepResult.pack(json)
-      end
+      Result.dump_or_fail(value, "step #{name.inspect}") { |brief| StepResult.pack(brief) { substitute(name, _1) } }
     rescue Fail => e
-      @guard.unsavable e.message
+      @guard.refuse e.message
     end
 
     # Many blocks return an object by accident. To refuse it would make a dead letter of work that has succeeded.
@@ -97,7 +83,7 @@ module Queen
       raise
     ensure
       ended ||= Thread.current.status == "aborting"
-      @guard.unsavable "step #{name.inspect} was left by return, break or throw, and rolled back: use next" unless ended
+      @guard.refuse "step #{name.inspect} was left by return, break or throw, and rolled back: use next" unless ended
     end
   end
 end

@@ -24,7 +24,7 @@ module Queen
       @job = job
       @calls = StepCalls.new(delivery, delivery.lease)
       @guard = StepGuard.new(delivery, job)
-      @failures = StepFailures.new(delivery, job, calls)
+      @failures = StepFailures.new(delivery, calls)
       @work = StepWork.new(delivery, job, calls, @guard)
       @rounds = {}
       @troubles = {}
@@ -67,13 +67,12 @@ module Queen
       raise ArgumentError, "queen.children needs jobs or a block" unless jobs || block
 
       on_failure = Codec.choice(:on_failure, on_failure, Flow::ON_FAILURE)
-      on_failure ||= "wait" if @job.queen_safe?(:on_child_failure)
       waiting(name) do |text|
         @failures.replay(text)
         outcome, page = calls.find(text)
         calls.add_children(text, @failures.watch(text) { flow_of(jobs, &block) }, on_failure:) if outcome == "absent"
         _, page = await(text, timeout, %w[ended timed_out]) unless outcome == "ended"
-        jobs_of(text, page).tap { |all| @guard.after_children(all) unless on_failure }
+        jobs_of(text, page)
       end
     end
 
@@ -137,12 +136,12 @@ module Queen
     # The code may take an error of queen's own for a step's, although an earlier run has done that step. So the job
     # cannot go on, except by trying that step again.
     def check_troubles
-      raise @troubles.values.first if @troubles.any? && @job.queen_safe?(:save_failures)
+      raise @troubles.values.first if @troubles.any?
     end
 
     def admit(name)
       @guard.before_work(name)
-      calls.check(@job.queen_safe?(:save_failures) || @job.queen_safe?(:reset_attempts))
+      calls.check
       return unless @guard.stop_here?
 
       @job.queen_keep_progress if @job.queen_unsaved_progress?
@@ -160,7 +159,6 @@ module Queen
     def await(name, timeout, outcomes, **options)
       timeout &&= Float(timeout).clamp(0..)
       keep_continuation(name)
-      options[:wake_on] = "any" if @job.queen_safe?(:wake_on)
       outcome, stored = calls.await(name, timeout, **options.compact)
       leave([name, *options[:round]].join("#"), timeout) if outcome == "waiting"
       [expect(name, outcome, outcomes), stored]

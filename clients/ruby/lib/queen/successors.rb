@@ -2,7 +2,7 @@
 
 module Queen
   # A retry of Active Job is usually the same job in queen. It is a new one, the successor, if it goes to another queue,
-  # has other options, follows complete!, or was stored by version 1.2. A job of a flow always stays the same.
+  # has other options, or follows complete!. A job of a flow always stays the same.
   module Successors
     # Has the id of the first job.
     HEADER = "retry_of"
@@ -32,8 +32,7 @@ module Queen
         job = json && Codec.parse(json)
         return job if (job && !retried?(job)) || !Database.value(MAY_SEARCH, pool:)
 
-        unfinished = Database.and_waiting("scheduled, ready, running, retrying, dead", pool:)
-        json = Database.value(SEARCH, queue, id, unfinished, 1, pool:)
+        json = Database.value(SEARCH, queue, id, "scheduled, ready, running, retrying, dead, waiting", 1, pool:)
         json ||= Database.value(SEARCH, queue, id, "completed, cancelled, expired, replaced", 1000, pool:) if job
         json ? Codec.parse(json) : job
       end

@@ -37,7 +37,7 @@ module Queen
     # The expectations are members of EnqueuedJob, and are compared with ===.
     def assert_queen_enqueued(job_class, count: nil, **expected)
       expected.assert_valid_keys(EnqueuedJob.members)
-      jobs = queen_jobs(state: Database.and_waiting("ready, scheduled, retrying"))
+      jobs = queen_jobs(state: "ready, scheduled, retrying, waiting")
       found = jobs.select do |job|
         job.job_class == job_class.to_s && expected.all? { |name, value| queen_match?(name, value, job[name]) }
       end

@@ -26,12 +26,12 @@ module Queen
 
       # To complete after the commit would not be exactly once.
       def completing(&write)
-        open = open_for("acknowledge") { |foreign| warn_of("queen.complete!", foreign, REPEAT) }
-        pool = Pools.joining(open, "acknowledge")
+        open = open_for("complete") { |foreign| warn_of("queen.complete!", foreign, REPEAT) }
+        pool = Pools.joining(open, "complete")
         return yield pool if pool
-        raise TransactionError, "#{obstacle('queen.complete!', open)}: #{REPEAT}" unless test_only?(open, "acknowledge")
+        raise TransactionError, "#{obstacle('queen.complete!', open)}: #{REPEAT}" unless test_only?(open, "complete")
 
-        defer(open, "acknowledge", write)
+        defer(open, "complete", write)
         true
       end
 
@@ -51,7 +51,7 @@ module Queen
 
       # One transaction of the model's pool, in which the block will complete its message.
       def whole(model, &block)
-        if model.connection_pool.with_connection { Pools.relation(_1, "acknowledge") } != :joinable
+        if model.connection_pool.with_connection { Pools.relation(_1, "complete") } != :joinable
           raise Fail, "queen_exactly_once cannot commit with #{model}, which has another database or tenant, or a " \
                       "role without the right: name another model with using:, or #{REPEAT}"
         end
@@ -82,7 +82,7 @@ module Queen
 
       private
 
-      def mode = Configuration.choice(:other_transactions) || "warn"
+      def mode = Configuration.choice(:other_transactions)
 
       # The connections whose transactions a call must commit with. Yields those that only deserve a warning.
       def open_for(function)

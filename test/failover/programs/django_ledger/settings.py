@@ -3,5 +3,4 @@ import os
 SECRET_KEY = "only for tests"
 INSTALLED_APPS = ["pg_queen.django", "django_ledger"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"]}}
-TASKS = {"default": {"BACKEND": "pg_queen.django.QueenBackend", "QUEUES": ["default", "jobs", "whole"],
-                     "OPTIONS": {"defaults": "1.4"}}}
+TASKS = {"default": {"BACKEND": "pg_queen.django.QueenBackend", "QUEUES": ["default", "jobs", "whole"]}}

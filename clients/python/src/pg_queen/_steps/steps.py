@@ -6,7 +6,7 @@ import asyncio
 import json
 import logging
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
@@ -16,30 +16,26 @@ from uuid import UUID
 
 from .._calls import Call, listed, only_on
 from .._codec import seal, unseal
-from .._defaults import warn_of_trap
 from .._drivers import Connection, execute, execute_async, nesting
 from .._encoding import Duration, interval, to_choice, to_json, to_name
 from .._flows import flow_json
 from .._using import Transaction, called
 from .._values import pack, pack_error, unpack, unpack_error
 from .._verdicts import Fail
-from ..errors import EncodeError, OutcomeUnknown, Outdated, WrongNode, describe, sqlstate
+from ..errors import EncodeError, OutcomeUnknown, WrongNode, describe, sqlstate
 from .branches import PATIENCE, PAUSE, Branch, Branches, cancel_later, current, let_results_arrive
-from .store import Options, Store, Suspended, json_call
-from .writes import connections_near, has_writes, is_harmless_to_ask
+from .store import Store, Suspended, json_call
+from .writes import connections_near, has_writes
 
 P = ParamSpec("P")
 T = TypeVar("T")
 Work: TypeAlias = Callable[..., Any]
 
 _ADD_CHILDREN = "SELECT count(*)::text FROM queen.enqueue_children({}, %s::text::jsonb, %s::text::jsonb)"
-# A test helper makes this call in that very transaction.
-_IS_OPEN = "SELECT (txid_status(%s::text::bigint) = 'in progress' AND txid_current_if_assigned() IS NULL)::text"
+_IS_OPEN = "SELECT (txid_status(%s::text::bigint) = 'in progress')::text"
 _TRANSACTION_ID = json_call("SELECT txid_current()::text")
-_HAS_FAILURES = json_call("SELECT (to_regproc('queen.load_steps') IS NOT NULL)::text")
 # After so many calls past the end of its delivery, a handler is taken to be in a loop that catches Suspended.
 _MOST_LATE_CALLS = 100
-_RESET = {"reset_attempts": True}
 _decode = json.JSONDecoder().raw_decode
 
 
@@ -60,13 +56,9 @@ class Framework:
     own_transaction = "use job.transaction(name, function, using=...), which opens one for the step"
 
     def perform(
-        self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool | None, is_async: bool
+        self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool, is_async: bool
     ) -> Awaitable[Any]:
         return steps.perform(name, work, own, is_async, current(is_async))
-
-    def is_still_open(self) -> bool:
-        """Of the savepoint that stands for the last open transaction in a test, where the server cannot tell."""
-        return False
 
     def check_children(self, jobs: list[object]) -> None:
         pass
@@ -131,7 +123,7 @@ def _claiming(
                 self._rounds[name] = rounds - 1
             # Trouble with the server or the codec is no failure of the step, and a replay would not see it.
             is_foreign = not any(error is it.error for it in self._failures)
-            if isinstance(error, Exception) and is_foreign and self.options.get("save_failures"):
+            if isinstance(error, Exception) and is_foreign:
                 self.refusal = self.refusal or error
             raise
         finally:
@@ -142,7 +134,6 @@ def _claiming(
 
 @dataclass(eq=False, slots=True)
 class Steps(Store):
-    options: Mapping[str, Any] = field(default_factory=dict)
     framework: Framework = _PLAIN
     test: Test | None = None
     is_stopping: Callable[[], bool] = bool
@@ -158,7 +149,6 @@ class Steps(Store):
     _failures: tuple[_Failure, ...] = ()  # all that the handler has got
     _unsaved: tuple[_Failure, ...] = ()
     _transactions: tuple[Transaction, ...] = ()  # of the steps in progress
-    _uncommitted: tuple[str, int] | None = None  # a step that has joined a transaction, and the id of that
     _late_calls: int = 0
 
     @property
@@ -171,7 +161,7 @@ class Steps(Store):
         return self._late_calls > _MOST_LATE_CALLS and not self.is_in_batch
 
     @_claiming
-    async def step(self, name: str, is_async: bool, work: Work, own: Transaction | None, is_atomic: bool | None) -> Any:
+    async def step(self, name: str, is_async: bool, work: Work, own: Transaction | None, is_atomic: bool) -> Any:
         if not callable(work):  # it was probably called already, and each retry would call it again
             self.refuse(f"step {name!r} needs a function, such as a lambda, not a {type(work).__name__}")
         outcome, stored = await self._replay(name, is_async) if self.has_steps else ("absent", None)
@@ -179,15 +169,11 @@ class Steps(Store):
             if self._unsaved:
                 await self._go_on(name, is_async)
             if self.is_stopping() and not (self.is_in_batch or self.current_step):
-                if self.options.get("stop_between_steps"):
-                    self._unwind("stopped")
-                self.warn("stop_between_steps", "a stopping worker begins a step, which its timeout may cut short")
+                self._unwind("stopped")
             stored = await self.framework.perform(self, name, work, own, is_atomic, is_async)
             self.has_worked = True
-            if self.on_reset and self.options.get("reset_attempts"):
+            if self.on_reset:
                 self.on_reset()
-            elif self.on_reset:
-                self.warn("reset_attempts", f"step {name!r} is saved, but attempts and backoff are not reset")
         return unpack(name, unseal(self.codec, stored))
 
     @_claiming
@@ -206,13 +192,13 @@ class Steps(Store):
     async def children(
         self, name: str, is_async: bool, jobs: Iterable[object], on_failure: str | None, timeout: Duration | None
     ) -> list[JobResult]:
-        chosen = self.options.get("on_child_failure") if on_failure is None else to_choice(on_failure, "run", "wait")
+        options = None if on_failure is None else to_json({"on_failure": to_choice(on_failure, "run", "wait")})
         outcome, page = await self._recall((name, 1, False), is_async, "absent", "pending", "ended", "timed_out")
         if outcome == "absent":
-            await self._check_can_wait(name, is_async)
+            self._check_can_wait(name)
             await self._go_on(name, is_async)
             self.framework.check_children(elements := listed(jobs))
-            text, options = flow_json(elements, self.queue, self.codec), to_json({"on_failure": chosen or "run"})
+            text = flow_json(elements, self.queue, self.codec)
             if self.node is not None and self.commits.steps:  # a proxy cannot check the lease
                 await self._look(name, is_async)
             step, params = self._step(name, is_checked=self.node is None)
@@ -221,10 +207,7 @@ class Steps(Store):
             self.commits.steps.add((name, None))
         if page is None:
             _, page = await self._wait(name, timeout, is_async, "ended")
-        results = await self._results(name, page, is_async)
-        if not chosen and any(it.state == "dead" for it in results):
-            self.warn("on_child_failure", f"a child of {name!r} is dead, and stays so for its parent if retried")
-        return results
+        return await self._results(name, page, is_async)
 
     async def needs(self, is_async: bool) -> dict[str, JobResult]:
         if not self.has_steps:
@@ -271,14 +254,8 @@ class Steps(Store):
 
     def refuse(self, text: str, cause: Exception | None = None) -> NoReturn:
         """Makes a dead letter of a mistake that each retry would repeat."""
-        error = Fail(text)
-        if self.options.get("strict_steps") or self.is_one_transaction:  # "except Exception" must not compensate it
-            self.refusal = error
-        raise error from cause
-
-    def warn(self, option: str, text: str) -> None:
-        if option not in self.options and self.run:
-            warn_of_trap(self.queue, option, text)
+        self.refusal = Fail(text)  # "except Exception" must not compensate it
+        raise self.refusal from cause
 
     def _check_goes_on(self) -> None:
         if self.refusal:
@@ -296,17 +273,16 @@ class Steps(Store):
 
     async def _replay(self, name: str, is_async: bool) -> tuple[str, Any]:
         """Raises the step's next failure, if that is saved."""
-        if self.options.get("save_failures") or await self._load(is_async):
-            outcome, stored = await self._recall((name, number := self._next_number(name), True), is_async)
-            if outcome == "failed":
-                error: BaseException = unpack_error(saved := unseal(self.codec, stored))
-                try:
-                    if is_async and "cancelled_after" in saved:  # the handler gets the time to cancel it again
-                        await asyncio.sleep(saved["cancelled_after"] + PATIENCE * PAUSE)
-                except asyncio.CancelledError as cancellation:
-                    error = cancellation
-                self._failures += (_Failure(name, number, error),)
-                raise error
+        outcome, stored = await self._recall((name, number := self._next_number(name), True), is_async)
+        if outcome == "failed":
+            error: BaseException = unpack_error(saved := unseal(self.codec, stored))
+            try:
+                if is_async and "cancelled_after" in saved:  # the handler gets the time to cancel it again
+                    await asyncio.sleep(saved["cancelled_after"] + PATIENCE * PAUSE)
+            except asyncio.CancelledError as cancellation:
+                error = cancellation
+            self._failures += (_Failure(name, number, error),)
+            raise error
         return await self._recall((name, 1, False), is_async, "saved", "absent")
 
     async def _go_on(self, name: str, is_async: bool) -> None:
@@ -317,8 +293,6 @@ class Steps(Store):
 
         if not (passed() and self.run):
             return
-        if not self.options.get("save_failures"):
-            return self.warn("save_failures", f"step {passed()[0].step!r} has failed, and a replay would run it again")
         # The error of another branch may be on its way out of the handler, for an ordinary retry.
         branch, root = current(is_async), self._branches.root
         is_beside = branch is not root if is_async else root and not asyncio._get_running_loop()
@@ -327,9 +301,7 @@ class Steps(Store):
                 break
             await _pause(PAUSE, is_async)
         self._check_goes_on()
-        if not await self._run(_HAS_FAILURES, is_async):
-            raise Outdated("save_failures needs queen 1.4: install it and run ALTER EXTENSION queen UPDATE")
-        for failure in () if await self._is_locked(is_async) else passed():
+        for failure in passed():
             text = str(seal(self.codec, pack_error(failure.error, failure.seconds))[0])
             earlier = self.commits.before(failure.step)
             saved = await self._run(self._saving(failure.step, text, failure=failure.number), is_async)
@@ -340,26 +312,22 @@ class Steps(Store):
 
     async def perform(self, name: str, function: Work, own: Transaction | None, is_async: bool, branch: Branch) -> Any:
         """Does the step's work, and returns what is saved."""
-        if (outer := _IN_STEP.get()) and outer[0] is self and outer[2] and self.options.get("strict_steps"):
+        if (outer := _IN_STEP.get()) and outer[0] is self and outer[2]:
             self.refuse(f"step {name!r} is in the transaction of step {outer[1]!r}, which could undo it: move it out")
-        if self._uncommitted and not own:
-            await self._check_unlocked(name, is_async)
-        newer = _RESET if self.on_reset and self.options.get("reset_attempts") else None
         token, start = _IN_STEP.set((self, name, own)), time.monotonic()
         try:
             if own:
                 self._transactions += (own,)
-                value = await self._work_in(own, name, function, newer, is_async)
+                value = await self._work_in(own, name, function, is_async)
             else:
                 value = await self._work(name, function, None, is_async)
         except (Exception, asyncio.CancelledError) as error:
             if own and own.saved and not own.has_joined:
                 self.commits.forget(name)
             if not (own and await self._has_committed(own, name, error, is_async)):
-                if isinstance(error, Exception) or self.options.get("save_failures"):
-                    failure = _Failure(name, self._next_number(name), error, branch, time.monotonic() - start)
-                    self._failures += (failure,)
-                    self._unsaved += (failure,)
+                failure = _Failure(name, self._next_number(name), error, branch, time.monotonic() - start)
+                self._failures += (failure,)
+                self._unsaved += (failure,)
                 raise
         finally:
             _IN_STEP.reset(token)
@@ -370,7 +338,7 @@ class Steps(Store):
         text = value if own else self._text(name, value)
         try:
             earlier = self.commits.before(name)
-            saved = await self._run(self._saving(name, text, newer), is_async) if self.run else text
+            saved = await self._run(self._saving(name, text), is_async) if self.run else text
             self.commits.note(name, earlier, bool(saved))
         except Exception as error:
             if sqlstate(error) == "54000":
@@ -380,12 +348,8 @@ class Steps(Store):
         return _decode(saved)[0] if saved else (await self._look(name, is_async, "saved"))[1]
 
     async def _work(self, name: str, function: Work, own: Transaction | None, is_async: bool) -> Any:
-        is_strict = self.options.get("strict_steps")
-        is_watched = self.run and (is_strict or (is_strict is None and not own))
-        near = connections_near(function, self._branches.root) if is_watched else []
-        if near and not is_strict:
-            near = list(filter(is_harmless_to_ask, near))
-        elif near and own:  # those from before are not the step's
+        near = connections_near(function, self._branches.root) if self.run else []
+        if near and own:  # those from before are not the step's
             near = [it for it in near if it is not own.conn and not await has_writes(it, is_async, None)]
         elif near:
             await self._check_writes(near, f"step {name!r} is inside a transaction with uncommitted writes", is_async)
@@ -412,15 +376,10 @@ class Steps(Store):
         for conn in near:
             is_of_sibling = any(conn is it.using for it in self._transactions)
             if not is_of_sibling and await has_writes(conn, is_async, self.test and self.test.transaction_id):
-                self.object_to(f"{text}, and would stay saved if a wait or an error rolled them back")
+                danger = "would stay saved if a wait or an error rolled them back"
+                self.refuse(f"{text}, and {danger}: {self.framework.own_transaction}")
 
-    def object_to(self, text: str, advice: str | None = None) -> None:
-        text = f"{text}: {advice or self.framework.own_transaction}"
-        if self.options.get("strict_steps"):
-            self.refuse(text)
-        self.warn("strict_steps", text)
-
-    async def _work_in(self, own: Transaction, name: str, work: Work, newer: Options, is_async: bool) -> str:
+    async def _work_in(self, own: Transaction, name: str, work: Work, is_async: bool) -> str:
         async def run(call: Call[Any]) -> Any:
             call = call if self.node is None else only_on(self.node, self.queue, call)
             try:
@@ -434,23 +393,19 @@ class Steps(Store):
         async with own.open(is_async, bool(self.test)):
             if own.has_joined and self.run:
                 if not self.test or is_nested_in_test or await run(_TRANSACTION_ID) != self.test.transaction_id:
-                    self.object_to(f"step {name!r} is inside an open transaction, which could undo it")
-            if self._uncommitted and self._uncommitted[1] != await run(_TRANSACTION_ID):
-                await self._check_unlocked(name, is_async)
+                    advice = self.framework.own_transaction
+                    self.refuse(f"step {name!r} is inside an open transaction, which could undo it: {advice}")
             text = self._text(name, await self._work(name, work, own, is_async), own)
             if self.run and not (self.test and own.is_borrowed):  # only the test's connection may see the job
                 earlier = self.commits.before(name)
-                answer = await run(self._saving(name, text, newer, "json_build_array(result, txid_current())"))
+                answer = await run(self._saving(name, text, "json_build_array(result, txid_current())"))
                 self.commits.note(name, earlier, bool(answer))
                 own.saved = json.loads(answer) if answer else self._unwind("lost")
-                if own.has_joined:
-                    self._uncommitted = name, own.saved[1]
         return text
 
     async def _has_committed(self, own: Transaction, name: str, error: BaseException, is_async: bool) -> bool:
         """An error at the commit may be that of a lost answer, a hook or a cancellation, which undo nothing."""
-        is_wanted = own.is_borrowed or self.options.get("save_failures") or self.options.get("strict_steps")
-        if not (own.saved and is_wanted) or own.has_joined or (self.cancelled and self.cancelled.is_set()):
+        if not own.saved or own.has_joined or (self.cancelled and self.cancelled.is_set()):
             return False
         for _ in range(PATIENCE):
             if not await self._run(json_call(_IS_OPEN, str(own.saved[1])), is_async):
@@ -468,28 +423,16 @@ class Steps(Store):
             cancel_later()
         return True
 
-    async def _is_locked(self, is_async: bool) -> bool:
-        """Has the open transaction of an earlier step locked the job? Another connection would wait for it forever."""
-        if self._uncommitted and not self.framework.is_still_open():
-            if not await self._run(json_call(_IS_OPEN, str(self._uncommitted[1])), is_async):
-                self._uncommitted = None
-        return self._uncommitted is not None
-
-    async def _check_unlocked(self, name: str, is_async: bool) -> None:
-        if (earlier := self._uncommitted) and await self._is_locked(is_async):
-            self.refuse(f"the transaction of step {earlier[0]!r} is still open: commit it before step {name!r}")
-
-    async def _check_can_wait(self, name: str, is_async: bool) -> None:
+    def _check_can_wait(self, name: str) -> None:
         if self.is_in_batch:
             raise TypeError("a job cannot wait in the handler of a batch: use @app.work")
         if self.current_step:
             self.refuse(f"the wait {name!r} is inside a step, whose work it would repeat: move it out")
-        await self._check_unlocked(name, is_async)
 
     async def _wait(
         self, name: str, timeout: Duration | None, is_async: bool, expected: str, **options: Any
     ) -> tuple[str, Any]:
-        await self._check_can_wait(name, is_async)
+        self._check_can_wait(name)
         key, branch, parked = (name, options.get("round", 1), False), current(is_async), self._branches.parked
         if loaded := await self._load(is_async):
             outcome, stored = await self._recall(key, is_async, "absent", "pending", expected, "timed_out")
@@ -502,13 +445,11 @@ class Steps(Store):
         try:
             if is_async:
                 await self._until_all_wait()
-            newer: dict[str, object] = {"wake_on": "any"} if self.options.get("wake_on") == "any" else {}
-            # Without load_steps, the next run would not see which of them has ended.
-            if loaded is not None and (others := [wait for it, wait in parked.items() if it is not branch]):
-                newer["also"] = others
+            if others := [wait for it, wait in parked.items() if it is not branch]:
+                options["also"] = others
             self.waits_in_progress += 1
             try:
-                answer = await self._run(self.awaiting(name, timeout, newer, **options), is_async)
+                answer = await self._run(self.awaiting(name, timeout, **options), is_async)
                 # Until this has noted that the job waits, the worker's thread would take the lease's end for a loss.
                 return self._read(name, answer, expected, "timed_out")
             finally:

@@ -11,14 +11,13 @@ import threading
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
-from time import monotonic
 from typing import Any, Literal, NoReturn, TypeAlias
 
 from .._calls import Call, Rows
 from .._codec import Codec
 from .._encoding import Duration, interval, to_json
 from .._own_commits import Fragment, OwnCommits
-from ..errors import Error, Lost, NotAllowed, Outdated, sqlstate
+from ..errors import Error, Lost, sqlstate
 from .branches import PAUSE
 
 # Takes a call that can safely be repeated, and whether to suspend rather than block.
@@ -26,13 +25,9 @@ RunStep: TypeAlias = Callable[[Call[Any], bool], Awaitable[Any]]
 End: TypeAlias = Literal["waiting", "lost", "stopped"]
 # A step's name, its round or the number of its failure, and whether it is a failure.
 Key: TypeAlias = tuple[str, int, bool]
-Options: TypeAlias = Mapping[str, object] | None
 
-LOAD = "SELECT queen.load_steps(%s::text::uuid, %s::text::uuid)::text"
-
+_LOAD = "SELECT queen.load_steps(%s::text::uuid, %s::text::uuid)::text"
 _WHY = {"waiting": "is waiting", "lost": "is no longer this worker's", "stopped": "goes on in another worker"}
-_LOAD_PAUSE = 60
-_load_again_at: dict[str, float] = {}  # for the queues whose server has refused load_steps
 
 
 class Suspended(BaseException):
@@ -50,19 +45,11 @@ def _first_value(rows: Rows) -> str:
 
 
 @cache
-def _save_sql(step: str, options: str, answer: str) -> str:
+def _save_sql(step: str, answer: str) -> str:
     return (
-        f"SELECT CASE WHEN queen.save_step({step}, result, {options}) THEN {answer}::text END"
+        f"SELECT CASE WHEN queen.save_step({step}, result, %s::text::jsonb) THEN {answer}::text END"
         " FROM (SELECT %s::text::jsonb) given (result)"
     )
-
-
-def _options(options: Mapping[str, object], newer: Options) -> tuple[str, list[str]]:
-    """Returns SQL and its parameters. Version 1.3 would refuse the newer options, and a step can do without them."""
-    if not newer:
-        return ("%s::text::jsonb", [to_json(options)]) if options else ("NULL", [])
-    sql = "CASE WHEN to_regproc('queen.load_steps') IS NULL THEN %s::text ELSE %s::text END::jsonb"
-    return sql, [to_json(options), to_json({**options, **newer})]
 
 
 @dataclass(eq=False, slots=True)
@@ -92,31 +79,26 @@ class Store:
         sql, params = (self.commits if is_checked else OwnCommits()).checked(self.job_id, self.receipt, name)
         return f"%s::text::uuid, {sql}, %s::text", [self.job_id, *params, name]
 
-    def awaiting(self, name: str, timeout: Duration | None = None, newer: Options = None, **options: Any) -> Call[Any]:
-        given, texts = _options(options, newer)
+    def awaiting(self, name: str, timeout: Duration | None = None, **options: Any) -> Call[Any]:
         step, params = self._step(name)
-        sql = f"SELECT to_json(it)::text FROM queen.await_step({step}, %s::text::interval, {given}) it"
-        return json_call(sql, *params, interval(timeout), *texts)
+        sql = f"SELECT to_json(it)::text FROM queen.await_step({step}, %s::text::interval, %s::text::jsonb) it"
+        return json_call(sql, *params, interval(timeout), to_json(options) if options else None)
 
-    def _saving(self, name: str, text: str, newer: Options = None, answer: str = "result", **options: Any) -> Call[str]:
+    def _saving(self, name: str, text: str, answer: str = "result", **options: Any) -> Call[str]:
         """Returns the result as later runs will get it, since jsonb reorders keys. It is empty if nothing was saved."""
-        given, texts = _options(options, newer) if options or newer else ("NULL", [])
         step, params = self._step(name)
-        return Call(_save_sql(step, given, answer), (*params, *texts, text), _first_value)
+        return Call(_save_sql(step, answer), (*params, to_json(options) if options else None, text), _first_value)
 
-    async def _load(self, is_async: bool) -> Mapping[Key, dict[str, Any]] | None:
-        """Returns the steps of earlier runs in the order of their writing, or None if each has to be looked up."""
+    async def _load(self, is_async: bool) -> Mapping[Key, dict[str, Any]]:
+        """Returns the steps of earlier runs in the order of their writing."""
         if not self.has_steps:
             return {}
         while is_async and self._is_loading:
             await asyncio.sleep(PAUSE)
-        if self._loaded is None and _load_again_at.get(self.queue, 0) <= monotonic():
+        if self._loaded is None:
             self._is_loading = True
             try:
-                answer = await self._run(json_call(LOAD, self.job_id, self.receipt), is_async)
-            except (Outdated, NotAllowed):
-                _load_again_at[self.queue] = monotonic() + _LOAD_PAUSE
-                return None
+                answer = await self._run(json_call(_LOAD, self.job_id, self.receipt), is_async)
             finally:
                 self._is_loading = False
             if answer.get("lost"):
@@ -129,13 +111,13 @@ class Store:
     async def _recall(self, key: Key, is_async: bool, *expected: str) -> tuple[str, Any]:
         """Returns a step's outcome and result, as earlier runs have left them."""
         name, number, is_failure = key
-        loaded = await self._load(is_async)
+        known = (await self._load(is_async)).get(key, {"outcome": "absent"})
         if key == self.woken_by:
             self.woken_by = None
-        if loaded is not None and not (known := loaded.get(key, {"outcome": "absent"})).get("large"):
+        if not known.get("large"):
             return self._read(name, known, *expected)
-        newer = {"failure": number} if is_failure else {"round": number} if number > 1 else None
-        return await self._look(name, is_async, *expected, newer=newer)
+        which = {"failure": number} if is_failure else {"round": number} if number > 1 else {}
+        return await self._look(name, is_async, *expected, **which)
 
     async def _look(self, name: str, is_async: bool, *expected: str, **options: Any) -> tuple[str, Any]:
         return self._read(name, await self._run(self.awaiting(name, wait=False, **options), is_async), *expected)

@@ -120,13 +120,6 @@ async def has_writes(conn: Connection, is_async: bool, ignored: int | None) -> b
     return False
 
 
-def is_harmless_to_ask(conn: Connection) -> bool:
-    """After a step that is about to run: the query neither fixes a snapshot, nor gets in the way of another task."""
-    with suppress(Exception):  # asyncpg has no info
-        return not is_async_connection(conn) if is_of_sqlalchemy(conn) else not conn.info.transaction_status
-    return False
-
-
 def _is_open(conn: Any) -> bool:
     """On an older server, or one that only speaks the protocol, the query would abort the transaction."""
     if hasattr(conn, "is_in_transaction"):  # asyncpg

@@ -11,7 +11,7 @@ from .._threads import run_now
 from .channel import Channel
 from .connection import Connection
 from .declaration import Problems
-from .protocol import Result, Session
+from .protocol import Result, Session, check_version
 from .server import Server, Shared, Trouble
 from .step_pool import StepPool
 
@@ -84,6 +84,9 @@ class Nodes:
         server.is_absent, server.lacks_group = is_absent, False
 
     def _declare(self, conn: Connection) -> Result:
+        if not self._has_declared:
+            check_version(conn, "queen")
+            check_version(conn, "queen_cluster")
         run_now(self._map.load(False))
         return self._session.declare(conn, self._shared.declaration, schema="queen_cluster")
 

@@ -14,7 +14,7 @@ from .._encoding import to_options
 from ..errors import Error, NotAllowed, sqlstate
 from .connection import Connection
 from .logbook import log
-from .protocol import Result, Session, Sources, describe_problem, identity
+from .protocol import Result, Session, Sources, check_version, describe_problem, identity
 
 # Unlike bucket_map, this needs neither the extension nor a right, and waits for no node.
 _IS_PROXY = "SELECT true FROM pg_foreign_server JOIN pg_extension ON extname = srvname WHERE srvname = 'queen_cluster'"
@@ -37,7 +37,7 @@ def _source(handler: Handler) -> dict[str, Any]:
     source: dict[str, Any] = {"queue": handler.queue}
     if handler.group is not None:
         source.update(group=handler.group, start=handler.start)
-    if handler.retries != "standard":  # version 1.3 refuses the field
+    if handler.retries != "standard":
         source["defaults"] = handler.retries
     if handler.options:
         source["options"] = json.loads(to_options(handler.options))
@@ -56,6 +56,9 @@ def introduce(
     conn: Connection, session: Session, names: Sources, declaration: Mapping[str, Any], on_node: bool, is_strict: bool
 ) -> tuple[Result, bool]:
     """Makes the first declaration. Returns its result, and whether a proxy is being used as a single server."""
+    check_version(conn, "queen")
+    if on_node:
+        check_version(conn, "queen_cluster")
     if is_strict:
         # This refuses a missing right and a standby before anything is changed.
         session.start_wait(conn, names, timeout=0)
@@ -71,8 +74,6 @@ def introduce(
     try:
         return session.declare(conn, declaration, on_node=on_node), is_proxy
     except psycopg.DataError as invalid:
-        if 'unknown field "defaults"' in str(invalid):
-            raise Refused('retries="unlimited" needs queen 1.4 on the server') from invalid
         raise Refused(f"invalid declaration: {invalid}") from invalid
     finally:
         opened.remove_notice_handler(_log_warning)

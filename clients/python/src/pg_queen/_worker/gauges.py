@@ -22,8 +22,6 @@ _SHORTEST_WAIT = 0.01
 
 
 class Gauge:
-    """A job has one only if its server takes these fields."""
-
     latest: Reading | None = None
     _offered: Reading | None = None
     _sent: Reading | None = None
@@ -63,7 +61,8 @@ class Gauge:
 
 
 class _Gauged(Protocol):
-    gauge: Gauge | None
+    @property
+    def gauge(self) -> Gauge | None: ...
 
 
 L = TypeVar("L", bound=_Gauged)

@@ -130,7 +130,7 @@ def _delivery(lease: Lease, index: int, is_stopping: Callable[[], bool] = bool) 
         place = content.id, taken["lease"], handler.queue, lease.node
         marks = "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None
         steps = lease.steps = Steps(lease.run_step, *place, handler.codec, lease.cancelled, lease.commits, *marks)
-        steps.options, steps.test, steps.is_stopping = handler.step_options, lease.test, is_stopping
+        steps.test, steps.is_stopping = lease.test, is_stopping
         job: Job[Any] = Job(**common, _steps=steps, priority=taken["priority"], is_last_attempt="is_last" in taken)
         job.headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
         if lease.gauge:

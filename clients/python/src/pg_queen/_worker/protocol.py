@@ -15,7 +15,7 @@ from typing import Any, Literal, TypeAlias, TypedDict
 from uuid import uuid4
 
 from .._version import __version__
-from ..errors import Outdated, sqlstate, translate
+from ..errors import NEEDED_VERSION, Outdated, is_outdated, sqlstate, translate
 from .connection import Connection
 from .witness import Witness
 
@@ -84,7 +84,6 @@ class Result(TypedDict, total=False):
     declare: bool
     pooled: bool
     needs_witness: bool
-    takes_progress: bool
     done: bool
 
 
@@ -119,15 +118,14 @@ def describe_problem(problem: Mapping[str, str]) -> str:
     return f"{subject}: {problem['error']}" + (f". {problem['hint']}" if "hint" in problem else "")
 
 
-def explain(error: Exception, database: str | None = None) -> Exception:
-    """Returns the error to raise for that of a call: Outdated, NotInstalled, NotAllowed or the same."""
-    better = translate(error, database)
-    if isinstance(better, Outdated):
-        steps = "ALTER EXTENSION queen UPDATE"
-        if "queen_cluster" in str(better):
-            steps += " and ALTER EXTENSION queen_cluster UPDATE"
-        return Outdated(f"workers need version 1.3 of the extension queen: install it on the server and run {steps}")
-    return better or error
+def check_version(conn: Connection, extension: str) -> None:
+    """Raises Outdated. If the extension is missing, the next call says so."""
+    version = conn.run("SELECT extversion FROM pg_extension WHERE extname = $1", [extension])
+    if version and is_outdated(version):
+        raise Outdated(
+            f'extension "{extension}" has version {version}, but this library needs {NEEDED_VERSION}:'
+            f" run ALTER EXTENSION {extension} UPDATE"
+        )
 
 
 class Session:
@@ -142,8 +140,6 @@ class Session:
         self.witness = Witness(self.worker)
         self.state: Literal["stopping", "stopped"] | None = None
         self.is_declared = False
-        # Reports may have the fields progress and ran_us.
-        self.takes_progress = False
         # When to call declare: a moment of time.monotonic, or infinite.
         self.declare_at = 0.0
         self.unanswered: list[int] = []
@@ -226,7 +222,7 @@ class Session:
             self._calls.pop(conn, None)  # it has been rolled back
             self._end_declaration(conn, False)
             if isinstance(error, Exception) and sqlstate(error):
-                if (better := explain(error, conn.open().info.dbname)) is not error:
+                if better := translate(error, conn.open().info.dbname):
                     raise better from error
             raise
         if text is None:
@@ -234,8 +230,6 @@ class Session:
         if told := self._calls.pop(conn, (None, []))[1]:
             self.unanswered = [take for take in self.unanswered if take not in told]
         result: Result = json.loads(text)
-        if conn is self._declaring:
-            self.takes_progress = result.get("takes_progress", False)
         self._end_declaration(conn, result.get("done", False))
         if result.get("declare"):
             self.declare_soon()

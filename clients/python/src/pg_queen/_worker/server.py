@@ -308,7 +308,7 @@ class Server:
         leases = [self.sources.source_of(taken).lease_of(taken, self.node) for taken in result["deliveries"]]
         for lease in leases:
             lease.run_step = partial(self._step_pool.run, lease.cancelled)
-            if self.session.takes_progress and lease.handler.group is None:
+            if lease.handler.group is None:
                 lease.gauge = Gauge(self.leases.rounds)
             self._has_had_needed_job |= "is_needed" in lease.taken
         self.leases.add(leases, asked_at)

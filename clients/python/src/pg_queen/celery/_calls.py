@@ -7,15 +7,13 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from .._calls import AND_WAITING, Call
+from .._calls import Call
 from .._worker.protocol import Report, Taken, encode
 
 ANSWERS = "celery.answers"
 BINDINGS = "celery.bindings"
 REPLIES = "celery.replies"
 REVOKED = "celery.revoked"
-# Workers of version 1.2 keep a timer here for each running task without acks_late.
-STARTED = "celery.started"
 EXCHANGE_PREFIX = "celery.exchange."
 
 _LOG_OPTIONS: dict[str, object] = {
@@ -177,15 +175,6 @@ def report_in_test(report: Report) -> Call[Any]:
     return Call("SELECT queen.worker_report(NULL, %s::text::json)::text", [encode([report])])
 
 
-def fail_if_marked(job: Job, error: str) -> Call[bool]:
-    return Call(
-        f"SELECT CASE queen.cancel('{STARTED}', %s::text) WHEN 'cancelled'"
-        " THEN queen.fail(%s::text::uuid, %s::text::uuid, %s::text) IS NOT NULL ELSE false END",
-        [job.id, job.id, job.receipt, error],
-        lambda rows: bool(rows[0][0]),
-    )
-
-
 def _partition_of(task_id: str) -> str:
     """A task's id can be any text, but a partition's name cannot."""
     return f"encode(sha256(convert_to({task_id}, 'UTF8')), 'hex')"
@@ -252,11 +241,10 @@ def write_binding(exchange: str, binding: object) -> Call[Any]:
     return Call(f"SELECT queen.push('{BINDINGS}', %s::text::jsonb, %s::text)::text", [to_json(binding), exchange])
 
 
-def count_jobs(queue: str, states: str, and_waiting: bool = False) -> Call[list[int]]:
+def count_jobs(queue: str, states: str) -> Call[list[int]]:
     """Returns no row if there is no such queue."""
     return Call(
-        "SELECT c.count FROM queen.describe_queues(%s::text) q,"
-        f" queen.count_jobs(q.queue, %s::text {AND_WAITING if and_waiting else ''}) c",
+        "SELECT c.count FROM queen.describe_queues(%s::text) q, queen.count_jobs(q.queue, %s::text) c",
         [queue, states],
         _column,
     )
@@ -274,8 +262,7 @@ def has_workers(queue: str) -> Call[bool]:
 
 def purge(queue: str) -> Call[list[int]]:
     return Call(
-        f"SELECT queen.cancel_jobs(queue, 'scheduled, ready, retrying' {AND_WAITING})"
-        " FROM queen.describe_queues(%s::text)",
+        "SELECT queen.cancel_jobs(queue, 'scheduled, ready, retrying, waiting') FROM queen.describe_queues(%s::text)",
         [queue],
         _column,
     )

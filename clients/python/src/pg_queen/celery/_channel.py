@@ -238,7 +238,7 @@ class Channel(StdChannel):
     def queue_delete(self, queue: str, if_empty: bool = False, if_unused: bool = False, **_: Any) -> None:
         execute = self.database.execute
         if has_jobs := self._may_have_jobs(queue):
-            unfinished = _calls.count_jobs(queue, "scheduled, ready, running, retrying", and_waiting=True)
+            unfinished = _calls.count_jobs(queue, "scheduled, ready, running, retrying, waiting")
             if if_empty and any(execute(unfinished)):
                 return
             if if_unused and execute(_calls.has_workers(queue)):
@@ -420,7 +420,7 @@ class Channel(StdChannel):
             message.properties["queen_attempt"] = lease.job.attempt
             if not is_moved:
                 message.eta, message.headers["eta"] = message.headers.get("eta"), None
-            if self.settings.resets_retries and parts.headers.get("retries"):
+            if parts.headers.get("retries"):
                 lease.headers_if_dead = _format.without_retries(lease.job)
             if lease.is_revoked:
                 _tasks.revoke(parts.headers["id"])

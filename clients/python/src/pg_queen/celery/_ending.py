@@ -82,11 +82,9 @@ class Ending:
     def all_results(self) -> list[Write]:
         return [self.progress, *self.results] if self.progress else self.results
 
-    def is_discarded(self, job: Job, buries_throws: bool | None) -> bool:
+    def is_discarded(self, job: Job) -> bool:
         """An expected error that was retried in vain leaves work undone. In a flow, the dependents learn of that."""
-        if buries_throws is None:
-            buries_throws = self.has_given_up and not job.is_needed
-        return self.has_expected_error and not buries_throws
+        return self.has_expected_error and (job.is_needed or not self.has_given_up)
 
     def fields(self) -> Report:
         """For a report. With `once`, a send that the server refuses makes a dead letter, not a second run."""

@@ -27,7 +27,7 @@ _LOGIN = "PostgreSQL decides how to log in. Give the password in the broker's UR
 _PRIORITIES = 'there are three priorities: 0 to 3, 4 to 6, and 7 and more, or "low", "medium" and "high"'
 
 _TRANSPORT_OPTIONS = {
-    *"bury_throws codec defaults idle_timeout join_atomic max_connections priorities reset_retries".split(),
+    *"codec defaults idle_timeout join_atomic max_connections priorities".split(),
     # kombu reads these itself.
     *"callback connect_retries_timeout errback interval_max interval_start interval_step max_retries".split(),
 }

@@ -90,7 +90,7 @@ class Lease:
         self.leases, self.job = leases, job
         self.extended_at, self.length = taken_at, job.lease
         self.is_starting = False
-        self.gauge = Gauge(leases.rounds) if leases.takes_progress else None
+        self.gauge = Gauge(leases.rounds)
         # They commit with the outcome.
         self.results: list[Write] = []
         _by_receipt[job.receipt] = self
@@ -146,8 +146,7 @@ class Lease:
             fields["error"] = error
         if outcome == "fail" and self.headers_if_dead:
             fields["headers"] = self.headers_if_dead
-        if self.gauge:
-            self.gauge.add_to(fields)
+        self.gauge.add_to(fields)
         if self._first.setdefault("outcome", fields) is fields:
             self.leases.settled(self)
             self.release()
@@ -178,8 +177,7 @@ class Lease:
         self.sent_progress = progress = self.progress
         if progress and progress is not self.stored_progress:
             report["results"] = _result_calls.to_json([progress])
-        if self.gauge:
-            self.gauge.add_to(report)
+        self.gauge.add_to(report)
         return report
 
     def verdict(self) -> Report:
@@ -205,7 +203,6 @@ class Leases:
     def __init__(self, wake: Callable[[], None], wake_soon: Callable[[], None]) -> None:
         # The last call has failed.
         self.is_cut_off = False
-        self.takes_progress = False
         self.rounds = Rounds(wake)
         self._wake, self._wake_soon = wake, wake_soon
         self._held: dict[str, Lease] = {}
@@ -247,8 +244,7 @@ class Leases:
         self._wake()
 
     def started(self, lease: Lease, at: float) -> None:
-        if lease.gauge:
-            lease.gauge.start(at)
+        lease.gauge.start(at)
         now = monotonic()
         self._promise_at = now + _PROMISE_AFTER
         if lease.at_most_once:
@@ -439,8 +435,7 @@ class Leases:
             if status == "held":
                 if answer.get("sqlstate") != _LOCK_NOT_AVAILABLE:
                     lease.stored_progress = lease.sent_progress
-                    if lease.gauge:
-                        lease.gauge.note_held()
+                    lease.gauge.note_held()
                 self._extended(lease, "started" not in report, sent_at, answer["lease_ms"] / 1000)
             elif status == "locked":
                 lease.locked_until = monotonic() + _LOCKED_INTERVAL

@@ -30,7 +30,7 @@ from ._calls import Job
 from ._database import Database, is_permanent
 from ._leases import Lease, Leases
 from ._mailbox import Mailbox
-from ._protocol import AWAITING_UPDATE, Protocol, refusal
+from ._protocol import Protocol, refusal
 from ._replies import replies_for
 from ._sources import Feed, Intake, Target, screen
 from ._waiter import Bell, Waiter
@@ -215,7 +215,7 @@ class Loop:
                 if self._is_closed and not self._is_needed():
                     continue
                 until = min(self._plan_wait(), self._next_duty(), needed_at + _IDLE_EXIT)
-                self._trouble = AWAITING_UPDATE if self._protocol.is_outdated else None
+                self._trouble = self._protocol.awaited_update
                 if ready := self._waiter.sleep(bell, min(until, now + 1) if failures else until):
                     for source in self._sources():
                         source.is_ready |= not ready.isdisjoint(source.targets)
@@ -351,7 +351,6 @@ class Loop:
         if protocol.is_due_to_declare and self._is_worker():
             was_spoken = protocol.is_spoken
             protocol.declare(self.node, [queue for it in self.mailbox.intakes for queue, _ in it.sources.pairs])
-            self.leases.takes_progress = protocol.session.takes_progress
             if protocol.is_spoken and not was_spoken:
                 self._waiter.end_soon()
 

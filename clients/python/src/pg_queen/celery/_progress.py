@@ -73,7 +73,7 @@ def tell(receipt: str, write: Write) -> bool:
 
 
 def _hear_reading(receipt: str, reading: Reading) -> None:
-    if (lease := lease_of(receipt)) and lease.gauge:
+    if lease := lease_of(receipt):
         lease.gauge.set(reading)
 
 

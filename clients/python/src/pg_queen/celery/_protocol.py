@@ -8,8 +8,8 @@ from time import monotonic
 
 import psycopg
 
-from .._worker.protocol import Report, Result, Session, Sources, describe_problem, explain, identity
-from ..errors import Error, NotAllowed, Outdated
+from .._worker.protocol import Report, Result, Session, Sources, check_version, describe_problem, identity
+from ..errors import Error, NotAllowed, Outdated, translate
 from . import _result_calls
 from ._calls import Job
 from ._database import Database
@@ -19,7 +19,6 @@ from ._routing import is_worker_direct, router_for
 
 # Celery's retries bring their own delays and attempts. These count for tasks whose process was lost.
 _DEFAULTS = {"work": {"max_delivery_attempts": 10, "retry_delay": "1 second"}}
-AWAITING_UPDATE = "the worker waits for ALTER EXTENSION queen UPDATE: it needs version 1.3 of the extension"
 
 
 class Protocol:
@@ -27,8 +26,9 @@ class Protocol:
 
     def __init__(self, database: Database) -> None:
         self.session = Session()
-        self.is_outdated = False
-        # The server has answered a declaration, so it has the other calls, too.
+        # What to update, while the extension is too old.
+        self.awaited_update: str | None = None
+        # The server has answered a declaration.
         self.is_spoken = False
         self._database = database
         self._logged: set[str] = set()
@@ -38,25 +38,24 @@ class Protocol:
         shared = router_for(self._database).shared_queues
         sources = [{"queue": queue, "any_kind": is_worker_direct(queue) or queue in shared} for queue in queues]
         try:
-            self._check_results(node)
+            if not self.is_spoken:
+                self._check_server(node)
             with self._database.connection() as conn:
                 self.log_problems(self.session.declare(conn, {**who, "sources": sources, "defaults": _DEFAULTS}))
-        except Outdated:
-            if not self.is_outdated:
-                for_results = ", and 1.4 for results" if node and node.results_queue else ""
-                warn_later("No tasks are taken, because %s%s", AWAITING_UPDATE, for_results)
-            self.is_outdated, self.is_spoken = True, False
+        except Outdated as error:
+            if not self.awaited_update:
+                warn_later("No tasks are taken yet, because %s", error)
+            self.awaited_update, self.is_spoken = str(error), False
+            self.session.declare_at = monotonic() + 1
         else:
-            self.is_outdated, self.is_spoken = False, True
+            self.awaited_update, self.is_spoken = None, True
 
-    def _check_results(self, node: Node | None) -> None:
-        """A worker whose results are refused would make a dead letter of every task that it runs."""
-        if node and node.results_queue and not self.is_spoken:
-            try:
-                self._database.run(_result_calls.WAIT, _result_calls.wait_parameters(node.results_queue, [], 0), 0)
-            except Outdated:
-                self.session.declare_at = monotonic() + 1
-                raise
+    def _check_server(self, node: Node | None) -> None:
+        with self._database.connection() as conn:
+            check_version(conn, "queen")
+        # A worker whose results are refused would make a dead letter of every task that it runs.
+        if node and node.results_queue:
+            self._database.run(_result_calls.WAIT, _result_calls.wait_parameters(node.results_queue, [], 0), 0)
 
     @property
     def is_due_to_declare(self) -> bool:
@@ -95,7 +94,7 @@ def take_one(database: Database, queue: str) -> list[Job]:
             sql = "SELECT queen.worker_take(NULL, $1, $2)"
             result: Result = json.loads(conn.run(sql, Sources([(queue, None)]).arrays))
     except psycopg.Error as error:
-        raise explain(error) from None
+        raise translate(error) or error from None
     if problem := refusal(result, 1):
         raise problem
     return [Job.of(it) for it in result["deliveries"]]

@@ -10,7 +10,7 @@ from typing import Any
 from kombu.utils.imports import symbol_by_name
 
 from .._codec import Codec, check_codec, default_codec
-from .._defaults import defaults_of
+from .._defaults import check_defaults
 from . import _ignored, _url
 from ._connections import DEFAULT_IDLE_TIMEOUT, DEFAULT_SIZE
 
@@ -34,13 +34,14 @@ class _CodecName(str):
 
 class Settings:
     def __init__(self, client: Any) -> None:
-        options = {**defaults_of(client.transport_options.get("defaults")), **client.transport_options}
+        options = client.transport_options
+        check_defaults(options.get("defaults"))
+        if removed := options.keys() & {"bury_throws", "reset_retries"}:  # other unknown options only get a warning
+            raise ValueError(f'the transport option "{min(removed)}" no longer exists: remove it')
         priorities = options.get("priorities", "amqp")
         if priorities not in ("amqp", "redis"):
             raise ValueError('the transport option "priorities" must be "amqp" (9 is highest) or "redis" (0 is)')
         self.lowest_first: bool = priorities == "redis"
-        self.resets_retries = _optional_flag(options, "reset_retries")
-        self.buries_throws = _optional_flag(options, "bury_throws")
         self.joins_atomic = _flag(options, "join_atomic", True)
         self.expects_rollbacks = "join_atomic" in options
         self.idle_timeout = _idle_timeout(options.get("idle_timeout", DEFAULT_IDLE_TIMEOUT))
@@ -99,10 +100,6 @@ def _flag(options: Mapping[str, Any], name: str, default: bool) -> bool:
     if not isinstance(value := options.get(name, default), bool):
         raise ValueError(f'the transport option "{name}" must be True or False')
     return value
-
-
-def _optional_flag(options: Mapping[str, Any], name: str) -> bool | None:
-    return _flag(options, name, False) if name in options else None
 
 
 def _pool_size(value: Any) -> int:

@@ -12,7 +12,7 @@ from ..errors import NotAllowed
 from . import _calls
 from ._calls import Entry
 from ._database import Database
-from ._leases import INTERRUPTED, Lease
+from ._leases import Lease
 from ._routing import Binding, router_for
 
 BATCH = 100
@@ -98,7 +98,7 @@ class Intake:
 
 
 def screen(database: Database, leases: list[Lease]) -> None:
-    """Finds the tasks that were revoked, and fails those that a worker of version 1.2 had started at most once."""
+    """Finds the tasks that were revoked."""
     # Other tasks rarely wait for long enough that it would be worth a statement.
     scheduled = [lease.job for lease in leases if '"eta' in (lease.job.headers or "")]
     if scheduled and _calls.REVOKED not in database.refused:
@@ -109,10 +109,3 @@ def screen(database: Database, leases: list[Lease]) -> None:
         except NotAllowed as error:
             database.refused.add(_calls.REVOKED)
             database.warn_once("This worker does not know which tasks were revoked before it started", error)
-    for lease in leases:
-        if lease.job.is_redelivery and lease.is_open and _calls.STARTED not in database.refused:
-            try:
-                if database.execute(_calls.fail_if_marked(lease.job, INTERRUPTED)):
-                    lease.settle("fail", INTERRUPTED)
-            except NotAllowed:
-                database.refused.add(_calls.STARTED)

@@ -52,7 +52,7 @@ class Bell:
 
 
 class Waiter:
-    """A worker uses worker_wait. A process that only waits for events needs no updated server."""
+    """A worker uses worker_wait. A process that only waits for events is no worker, and uses wait_any."""
 
     def __init__(self, database: Database, protocol: Protocol, on_end: Callable[[Result | None], None]) -> None:
         """on_end gets the result of each worker_wait, or None if there will be none."""

@@ -292,12 +292,9 @@ class Watch:
                 self._complete_or_retry(text)
             elif is_killed or self._is_interrupted:
                 self._settle_killed()
-            elif self._ending.is_discarded(lease.job, settings.buries_throws):
+            elif self._ending.is_discarded(lease.job):
                 lease.discard(text, **self._ending.fields())
             elif not self._is_requeued:
-                if self._ending.has_given_up and settings.resets_retries is None:
-                    hint = 'to give it new ones, set the transport option "defaults" to "1.4", or "reset_retries"'
-                    self._database.warn_once("A dead letter that is run again has no retries left", hint)
                 lease.settle("fail", text, **self._ending.fields())
             elif isinstance(error, Reject):
                 lease.repeat(text, **self._ending.fields())

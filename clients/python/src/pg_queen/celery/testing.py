@@ -96,8 +96,7 @@ def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_erro
     result = _ending.run(broker, trace, request.id, args, kwargs, {**request.request_dict, **canvas})
     result, ending = result if isinstance(result, _ending.Ended) else (result, _ending.Ending(broker))
     has_failed = result.info and result.info.state in (states.FAILURE, states.REJECTED)
-    buries_throws = app.conf.broker_transport_options.get("bury_throws")
-    if has_failed and (raise_errors or not ending.is_discarded(row, buries_throws)):
+    if has_failed and (raise_errors or not ending.is_discarded(row)):
         for retry in ending.retries:
             execute(conn, _calls.enqueue([retry.pop("queue")], _calls.to_json(retry)))
         raise result.info.retval

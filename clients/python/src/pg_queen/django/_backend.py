@@ -1,7 +1,6 @@
 import contextlib
 import dataclasses
 import functools
-import time
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -21,12 +20,12 @@ from django.utils.module_loading import import_string
 import pg_queen
 from pg_queen._calls import Priority
 from pg_queen._codec import check_codec, default_codec, is_envelope
-from pg_queen._defaults import STEP_CHOICES, defaults_of
+from pg_queen._defaults import check_defaults
 from pg_queen._django import connection_for
-from pg_queen._encoding import TYPE_HEADER, to_name
+from pg_queen._encoding import TYPE_HEADER
 from pg_queen.errors import sqlstate
 
-from ._dedup import former_keys, scope_of, stored_key, tasks_with_key, warn_of_shared_key
+from ._dedup import former_keys, stored_key
 from ._messages import Call, decode_call, encode_call
 from ._results import new_result, stored_result
 from ._task import QueenTask, find_task, import_tasks, undecodable
@@ -35,14 +34,12 @@ OPTIONS = (
     "codec",
     "database",
     "dedup_scope",
-    "defaults",
     "duplicates",
     "imports",
     "join_transactions",
     "keep_finished",
     "max_attempts",
     "queue_options",
-    *STEP_CHOICES,
 )
 MAX_ID_LENGTH = 63  # as Django promises
 NO_SUCH_WORK_QUEUE = ("42704", "42809")
@@ -78,10 +75,9 @@ class QueenBackend(BaseTaskBackend):
         self.database: str = self.options.get("database", DEFAULT_DB_ALIAS)
         self._params = params
         try:
-            defaults = defaults_of(self.options.get("defaults"))
+            check_defaults(self.options.get("defaults"))
         except ValueError as error:
             raise ImproperlyConfigured(f"TASKS[{alias!r}]: {error}.") from None
-        self.options = {**{name: defaults[name] for name in OPTIONS if name in defaults}, **self.options}
 
     @property
     def connection(self) -> Any:
@@ -129,15 +125,12 @@ class QueenBackend(BaseTaskBackend):
         }
 
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
-        options, connection, began_at = self._job_of(task, args, kwargs), self._joined_connection(), time.time()
+        options, connection = self._job_of(task, args, kwargs), self._joined_connection()
         if options.get("dedup_key") is not None:
             former = former_keys(task, task.job_options["dedup_key"], self.options)
             held = (key for key in former if self._is_held(connection, key, options))
             options["dedup_key"] = next(held, options["dedup_key"])
         job_id = pg_queen.enqueue(connection, codec=self.codec, **options)
-        if options.get("dedup_key") is not None and not scope_of(task, self.options):
-            is_duplicate = job_id.int >> 80 < int(began_at * 1000)  # a UUIDv7 begins with its time
-            self._check_dedup_key(connection, task, to_name(options["dedup_key"]), job_id if is_duplicate else None)
         result = new_result(task, self.result_id(task.queue_name, job_id), job_id, list(args), dict(kwargs))
         task_enqueued.send(type(self), task_result=result)
         return result
@@ -151,9 +144,6 @@ class QueenBackend(BaseTaskBackend):
         options["headers"] = {TYPE_HEADER: task.module_path, **(options.get("headers") or {})}
         return options
 
-    def _step_options(self) -> dict[str, Any]:
-        return {name: value for name, value in self.options.items() if name in STEP_CHOICES}
-
     def _is_held(self, connection: Any, key: str, options: dict[str, Any]) -> bool:
         """Would the job be a duplicate with this key? A producer may not look, so it tries and rolls back."""
         options = options | {"dedup_key": key, "on_duplicate": "error"}
@@ -166,15 +156,6 @@ class QueenBackend(BaseTaskBackend):
                 raise
             return True
         return False
-
-    def _check_dedup_key(self, connection: Any, task: Task, key: str, earlier_id: uuid.UUID | None) -> None:
-        paths = tasks_with_key(self.database, task.queue_name, key)
-        with contextlib.suppress(ValueError, pg_queen.NotAllowed):
-            if earlier_id and not paths and (earlier := self._get_job(connection, task.queue_name, earlier_id)):
-                paths.add(decode_call(earlier.message).path)
-        paths.add(task.module_path)
-        if len(paths) > 1:
-            warn_of_shared_key(paths)
 
     def get_result(self, result_id: str) -> TaskResult:
         job = self._find_job(result_id)
@@ -260,7 +241,7 @@ class QueenBackend(BaseTaskBackend):
         if self.database not in connections or self.connection.vendor != "postgresql":
             text = f"{setting} uses DATABASES[{self.database!r}], which is not a PostgreSQL database."
             yield checks.Error(text, hint="Name the database in OPTIONS['database'].", id="queen.E001")
-        for name in sorted(self.options.keys() - set(OPTIONS)):
+        for name in sorted(self.options.keys() - {*OPTIONS, "defaults"}):
             hint = f"The options are: {', '.join(OPTIONS)}."
             yield checks.Error(f"{setting} has the unknown option {name!r}.", hint=hint, id="queen.E002")
         for queue in self.options.get("queue_options", {}):
@@ -282,12 +263,12 @@ class QueenBackend(BaseTaskBackend):
             if value and isinstance(value, str):
                 text = f"{setting} has a string for {name}, which is read letter by letter."
                 yield checks.Warning(text, hint=f"Write [{value!r}].", id="queen.W003")
-        own = {
+        allowed = {
             "dedup_scope": ("name", "task", "queue"),
             "duplicates": ("job", "flow"),
             "join_transactions": (True, False),
         }
-        for name, choices in {**own, **STEP_CHOICES}.items():
+        for name, choices in allowed.items():
             if self.options.get(name, choices[0]) not in choices:
                 text = f"The option {name!r} of {setting} must be {' or '.join(map(repr, choices))}."
                 yield checks.Error(text, id="queen.E006")

@@ -1,4 +1,4 @@
-"""Keeps the dedup keys of different tasks apart, or warns that they have met."""
+"""Keeps the dedup keys of different tasks apart."""
 
 import contextlib
 import functools
@@ -11,24 +11,23 @@ from django.tasks import Task
 from django.tasks.exceptions import InvalidTask
 
 from pg_queen._encoding import to_choice, to_name
-from pg_queen.errors import warn
 
 from ._task import import_tasks, imported_tasks
 
 _LONGEST_KEY = 255
 
 
-def scope_of(task: Task, settings: Mapping[str, Any]) -> str | None:
+def _scope_of(task: Task, settings: Mapping[str, Any]) -> str:
     """settings are the backend's OPTIONS."""
     own = getattr(task, "job_options", {})
     scope = own.get("dedup_scope") or ("name" if own.get("dedup_name") else settings.get("dedup_scope"))
-    return to_choice(scope, "name", "task", "queue") if scope else None
+    return to_choice(scope or "name", "name", "task", "queue")
 
 
 def stored_key(task: Task, key: str, settings: Mapping[str, Any]) -> str:
     if (prefix := _prefix(task, settings)) is None:
         return key
-    if scope_of(task, settings) == "name" and not task.job_options.get("dedup_name"):
+    if _scope_of(task, settings) == "name" and not task.job_options.get("dedup_name"):
         for other in _known_tasks(settings).values():
             is_rival = other.backend == task.backend and other.module_path != task.module_path
             if is_rival and _prefix(other, settings) == prefix:
@@ -45,13 +44,13 @@ def former_keys(task: Task, key: str, settings: Mapping[str, Any]) -> list[str]:
         return []
     known = _known_tasks(settings)
     paths = {path for path, it in known.items() if it.func is task.func}
-    prefixes = paths if scope_of(task, settings) == "task" else {path.rpartition(".")[2] for path in paths}
+    prefixes = paths if _scope_of(task, settings) == "task" else {path.rpartition(".")[2] for path in paths}
     in_use = {prefix, *(_prefix(it, settings) for it in known.values())}
     return [_joined(it, key) for it in sorted(prefixes) if it not in in_use]
 
 
 def _prefix(task: Task, settings: Mapping[str, Any]) -> str | None:
-    if (scope := scope_of(task, settings)) == "name":
+    if (scope := _scope_of(task, settings)) == "name":
         return getattr(task, "job_options", {}).get("dedup_name") or task.module_path.rpartition(".")[2]
     return task.module_path if scope == "task" else None
 
@@ -71,16 +70,3 @@ def _find_tasks(imports: tuple[str, ...], module_count: int) -> dict[str, Task]:
     with contextlib.suppress(ImportError):  # a web process may lack what only workers need
         import_tasks(imports)
     return imported_tasks()
-
-
-@functools.lru_cache(maxsize=1000)
-def tasks_with_key(database: str, queue: str, key: str) -> set[str]:
-    """Those that this process has lately seen with the key. The caller adds to the set."""
-    return set()
-
-
-def warn_of_shared_key(paths: set[str]) -> None:
-    warn(
-        f"the tasks {' and '.join(sorted(paths))} have the same dedup_key, so one counts as a duplicate of the other."
-        ' Set "defaults": "1.4" or dedup_scope="name" to keep them apart, or dedup_scope="queue" if that is intended'
-    )

@@ -62,7 +62,7 @@ def enqueue_flow(jobs: Iterable[TaskJob], *, duplicates: Literal["job", "flow"] 
         raise TypeError("enqueue_flow needs a list of new_job(task, args).")
     backend = queen_backend(jobs[0].task.backend)
     _check_backend(backend, jobs)
-    duplicates = duplicates or backend.options.get("duplicates", "job" if "defaults" in backend.options else None)
+    duplicates = duplicates or backend.options.get("duplicates")
     ids = pg_queen.enqueue_flow(backend._joined_connection(), jobs, codec=backend.codec, duplicates=duplicates)
     results: list[TaskResult | None] = []
     for job, job_id in zip(jobs, ids, strict=True):
@@ -134,8 +134,8 @@ def _check_backend(backend: QueenBackend, jobs: Iterable[object]) -> None:
             raise InvalidTask(f"All tasks of this flow must use the backend {backend.alias!r}: {job.task.module_path}")
 
 
-def _depth(connection: Any) -> int:
-    return sum(not block._from_testcase for block in connection.atomic_blocks)
+def _is_in_atomic(connection: Any) -> bool:
+    return any(not block._from_testcase for block in connection.atomic_blocks)
 
 
 async def _in_thread(perform: Callable[[Work], Any], function: Work) -> Any:
@@ -175,46 +175,34 @@ def _watched(function: Work, alias: str) -> Any:
 
 
 class TaskSteps(Framework):
-    own_transaction = "call the step outside atomic(), since it opens its own transaction with strict_steps"
+    own_transaction = "call the step outside atomic(), since it opens its own transaction"
 
     def __init__(self, backend: QueenBackend) -> None:
         self._backend = backend
-        self._savepoint: str | None = None
 
     async def perform(
-        self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool | None, is_async: bool
+        self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool, is_async: bool
     ) -> Any:
         branch = current(is_async)
-        wants_own = not own and (steps.options.get("strict_steps") if is_atomic is None else is_atomic)
+        wants_own = is_atomic and not own
 
         def perform_here(function: Work) -> Any:
             connection = self._backend.connection
             for other in connections.all(initialized_only=True):
-                if other.alias != connection.alias and _depth(other):
-                    steps.object_to(
-                        f"step {name!r} is inside a transaction of another database alias, which could undo it",
-                        f"put atomic(using={other.alias!r}) inside the step's function",
+                if other.alias != connection.alias and _is_in_atomic(other):
+                    steps.refuse(
+                        f"step {name!r} is inside a transaction of another database alias, which could undo it:"
+                        f" put atomic(using={other.alias!r}) inside the step's function"
                     )
-            # A step that was saved apart from the task's atomic block would outlive the rollback of its work.
-            depth = _depth(connection)
-            # In a TestCase, even the task's outermost block is a savepoint.
-            self._savepoint = connection.savepoint_ids[-depth] if 0 < depth <= len(connection.savepoint_ids) else None
-            chosen = own or (Transaction(connection) if depth or wants_own else None)
+            # Inside the task's own atomic block, this transaction is a savepoint, for which the step is refused.
+            chosen = own or (Transaction(connection) if wants_own or _is_in_atomic(connection) else None)
             if chosen and not own:
                 function = functools.partial(_watched, function, connection.alias)
-            try:
-                return run_now(steps.perform(name, function, chosen, False, branch))
-            except Exception:
-                if is_atomic is None and not chosen:
-                    steps.warn("strict_steps", f"step {name!r} has failed outside a transaction, so its writes stay")
-                raise
+            return run_now(steps.perform(name, function, chosen, False, branch))
 
         if not is_async:
             return perform_here(work)
         return await (_in_thread(perform_here, work) if wants_own else steps.perform(name, work, own, True, branch))
-
-    def is_still_open(self) -> bool:
-        return self._savepoint is not None and self._savepoint in self._backend.connection.savepoint_ids
 
     def check_children(self, jobs: list[object]) -> None:
         if not all(isinstance(job, pg_queen.NewJob) for job in jobs):

@@ -47,7 +47,7 @@ class TaskRunner:
 
     def register(self, app: pg_queen.App, queues: Iterable[str]) -> None:
         for queue in queues:
-            app.work(queue, options=self.backend.queue_options(queue), **self.backend._step_options())(self.run)
+            app.work(queue, options=self.backend.queue_options(queue))(self.run)
 
     def run(self, job: pg_queen.Job[Any]) -> Any:
         try:
@@ -114,8 +114,7 @@ class TaskRunner:
 
     def _result(self, job: pg_queen.Job[Any], result: TaskResult) -> Any:
         """Returns what to store. Raises what decides the outcome, so that Django's signals agree with that."""
-        steps, stored, error = job._steps, None, None
-        steps.options = {**steps.options, **getattr(result.task, "_step_options", {})}
+        stored, error = None, None
         try:
             if getattr(result.task.func, "_queen_exactly_once", False):
                 work = functools.partial(confined, lambda: _storable(self.call(result)))
@@ -124,7 +123,7 @@ class TaskRunner:
                 stored = _storable(self.call(result))
         except BaseException as raised:
             error = raised
-        if error := steps.verdict(error):
+        if error := job._steps.verdict(error):
             raise error
         return stored
 

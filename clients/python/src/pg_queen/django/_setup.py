@@ -8,18 +8,17 @@ from typing import Any
 
 from django.core import checks
 from django.core.management import CommandError
-from django.db import DEFAULT_DB_ALIAS, DatabaseError, DataError, connections
+from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections
 from django.tasks import task_backends
 
 from pg_queen._calls import declare_as_worker, declare_queue
 from pg_queen._drivers import execute
-from pg_queen.errors import Error, NotAllowed, Outdated, sqlstate
+from pg_queen.errors import NEEDED_VERSION, Error, NotAllowed, is_outdated, sqlstate
 
 from ._backend import QueenBackend
 
 logger = logging.getLogger("pg_queen.django")
 
-MINIMUM_VERSION = (1, 2)
 INSUFFICIENT_PRIVILEGE = "42501"
 INSTALL_HINT = "Install queen on the database server, and add it to shared_preload_libraries."
 
@@ -40,10 +39,6 @@ def _versions(database: str) -> tuple[str | None, str | None]:
         return cursor.fetchone() or (None, None)
 
 
-def _is_outdated(version: str) -> bool:
-    return tuple(int(part) for part in version.split(".") if part.isdigit()) < MINIMUM_VERSION
-
-
 def check_databases(databases: Sequence[str] | None = None, **kwargs: Any) -> list[checks.CheckMessage]:
     found = []
     for database in filter(_is_used, databases or ()):
@@ -51,8 +46,8 @@ def check_databases(databases: Sequence[str] | None = None, **kwargs: Any) -> li
         if available is None:
             text = f"The server of database '{database}' does not have the extension queen."
             found.append(checks.Error(text, hint=INSTALL_HINT, id="queen.E004"))
-        elif _is_outdated(installed or available):
-            text = f"Database '{database}' has queen {installed or available}, but tasks need 1.2."
+        elif is_outdated(installed or available):
+            text = f"Database '{database}' has queen {installed or available}, but tasks need {NEEDED_VERSION}."
             hint = "Upgrade queen on the server, and have a superuser run: ALTER EXTENSION queen UPDATE"
             found.append(checks.Error(text, hint=hint, id="queen.E005"))
         elif installed is None:
@@ -77,7 +72,7 @@ def _leftover_options(backend: QueenBackend) -> Iterator[checks.CheckMessage]:
     for queue, declared in rows:
         wanted = backend.queue_options(queue)
         for name, value in json.loads(declared or "{}").items():
-            # Workers of 1.2 declared their default retries, and one retry delay can imply another.
+            # One retry delay can imply another. A queue from 1.2 stores the default attempts as declared.
             if not (name in wanted or name.startswith("retry_") or (name, value) == ("max_delivery_attempts", 25)):
                 text = f"Queue {queue!r} still has {name} = {value!r}, which TASKS[{backend.alias!r}] does not set."
                 yield checks.Warning(text, hint="To reset it, set it to None in queue_options.", id="queen.W005")
@@ -135,17 +130,7 @@ def declare_queues(backend: QueenBackend, queues: Sequence[str]) -> list[str]:
         try:
             with backend.savepoint():
                 execute(backend.connection, declare_queue(queue))
-                _declare_options(backend, queue)
+                execute(backend.connection, declare_as_worker(queue, backend.queue_options(queue)))
         except NotAllowed:
             refused.append(queue)
     return refused
-
-
-def _declare_options(backend: QueenBackend, queue: str) -> None:
-    try:
-        with backend.savepoint():
-            execute(backend.connection, declare_as_worker(queue, backend.queue_options(queue)))
-    except Outdated:
-        # Version 1.2 refuses delays that are valid only beside the default retries, so those are left to the workers.
-        with contextlib.suppress(DataError), backend.savepoint():
-            execute(backend.connection, declare_queue(queue, "work", backend.queue_options(queue)))

@@ -16,7 +16,6 @@ from django.tasks import Task, TaskResult
 from django.tasks.exceptions import TaskResultMismatch
 from django.utils.module_loading import module_has_submodule
 
-from pg_queen._defaults import STEP_CHOICES, StepOptions, step_options
 from pg_queen._threads import is_async_function
 
 F = TypeVar("F")
@@ -33,16 +32,11 @@ class JobOptions(TypedDict, total=False):
     headers: Mapping[str, Any]
 
 
-class TaskOptions(JobOptions, StepOptions, total=False):
-    """Those of steps are the worker's to read, so only @options takes them."""
-
-
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class QueenTask(Task):
     """A task whose using() also accepts the options of pg_queen.enqueue."""
 
     job_options: JobOptions = dataclasses.field(default_factory=JobOptions, compare=False)
-    _step_options: dict[str, Any] = dataclasses.field(default_factory=dict, compare=False, repr=False)
 
     def using(
         self,
@@ -74,17 +68,14 @@ def undecodable(envelope: dict[str, str]) -> None:
     """Stands for the task of a result whose message this process cannot decode."""
 
 
-def options(**job_options: Unpack[TaskOptions]) -> Callable[[Task], QueenTask]:
+def options(**job_options: Unpack[JobOptions]) -> Callable[[Task], QueenTask]:
     """A decorator, above @task, that gives a task defaults for queen's options. Other backends ignore them."""
-    others: dict[str, Any] = dict(job_options)
-    of_steps = step_options({}, {name: others.pop(name) for name in STEP_CHOICES if name in others})
 
     def decorate(task: Task) -> QueenTask:
         _require_task(task, "options")
         if not isinstance(task, QueenTask):
             task = QueenTask(**{field.name: getattr(task, field.name) for field in dataclasses.fields(Task)})
-        task = task.using(**others)
-        return dataclasses.replace(task, _step_options=task._step_options | of_steps)
+        return task.using(**job_options)
 
     return decorate
 

@@ -72,7 +72,7 @@ def run_tasks(
     found = queen_backend(backend)
     names = _queues(found, queues)
     declare_queues(found, names)
-    app = pg_queen.App(codec=found.codec, defaults=found.options.get("defaults"))
+    app = pg_queen.App(codec=found.codec)
     _TestRunner(found, "run_tasks").register(app, names)
     chosen = {"scheduled": scheduled, "raise_errors": raise_errors, "replay": replay}
     return pg_queen.testing.run_jobs(found.connection, app, None, **chosen)
@@ -84,7 +84,7 @@ def clear_tasks(*, backend: str = DEFAULT_TASK_BACKEND_ALIAS, queues: Iterable[s
     names = _queues(found, queues)
     with found.connection.cursor() as cursor:
         for queue in names:
-            cursor.execute("SELECT queen.drop_queue(queue) FROM queen.list_queues() WHERE queue = %s", [queue])
+            cursor.execute("SELECT queen.drop_queue(queue) FROM queen.describe_queues(%s)", [queue])
     declare_queues(found, names)
 
 

@@ -1,5 +1,4 @@
 from datetime import UTC, datetime, timedelta
-from unittest import mock
 
 from django.db import IntegrityError, connections, transaction
 from django.tasks import task
@@ -11,7 +10,6 @@ from shop.models import Note
 
 import pg_queen
 from pg_queen.django import QueenBackend, options
-from pg_queen.django._dedup import tasks_with_key
 from pg_queen.django.testing import assert_enqueued, assert_not_enqueued, enqueued_tasks, run_tasks
 
 from .support import job_of, sql
@@ -129,13 +127,6 @@ class EnqueueTests(TestCase):
                 each.using(dedup_key=key, dedup_scope="task").enqueue("a")
         assert_enqueued(tasks.note, count=2)
         assert_enqueued(tasks.echo, count=2)
-
-    def test_tasks_that_share_a_dedup_key_unasked_are_warned_of(self):
-        first = tasks.note.using(dedup_key="shared").enqueue("a")
-        for _ in ("this process", "another process"):
-            with mock.patch("time.time", FUTURE.timestamp), self.assertWarnsMessage(RuntimeWarning, "dedup_scope"):
-                self.assertEqual(tasks.echo.using(dedup_key="shared").enqueue().id, first.id)
-            tasks_with_key.cache_clear()
 
     def test_using_keeps_and_overrides_the_options_of_the_decorator(self):
         self.assertEqual(job_of(tasks.sell_once.using(priority=1, key=7).enqueue("a"))["max_attempts"], 1)

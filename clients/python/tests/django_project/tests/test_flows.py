@@ -68,9 +68,6 @@ class FlowTests(TestCase):
         with self.assertRaisesMessage(pg_queen.Error, "run_tasks"):
             wait_job(tasks.echo.enqueue().id)
         self.assertEqual(signal_job("no id", "approval"), "absent")
-        flows.wait_before_the_commit.enqueue()
-        with self.assertRaisesMessage(pg_queen.Fail, "still open"):
-            run_tasks()
 
 
 class FlowWorkerTests(TransactionTestCase):
@@ -81,8 +78,5 @@ class FlowWorkerTests(TransactionTestCase):
                 wait_until(lambda it=result: job_of(it)["wait_reason"] == "signal")
                 signal_job(result.id, "approval")
                 self.assertEqual(wait_job(result.id, PATIENCE).return_value[0], first)
-            self.assertEqual(list_steps(wait_job(flows.roll_back_a_step.enqueue().id, PATIENCE).id), [])
             self.assertNotIn("ERROR", process.log())
-            refused = wait_job(flows.wait_before_the_commit.enqueue().id, PATIENCE)
-            self.assertIn("still open", refused.errors[0].traceback)
         self.assertEqual(Note.objects.count(), 3)

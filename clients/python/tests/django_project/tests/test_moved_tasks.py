@@ -13,7 +13,7 @@ from pg_queen.django._dedup import _find_tasks
 from .support import sql, tasks_with
 
 
-@override_settings(TASKS=tasks_with(defaults="1.4"))
+@override_settings(TASKS=tasks_with())
 class MovedTaskTests(TestCase):
     def deploy(self, module, name="pack", **options):
         made = sys.modules[module] = ModuleType(module)

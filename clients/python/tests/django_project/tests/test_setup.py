@@ -15,7 +15,7 @@ def problems(**kwargs):
 
 
 def options_of(queue):
-    return json.loads(sql("SELECT options::text FROM queen.list_queues() WHERE queue = %s", queue)[0][0])
+    return json.loads(sql("SELECT options::text FROM queen.describe_queues() WHERE queue = %s", queue)[0][0])
 
 
 class CheckTests(TestCase):
@@ -53,9 +53,9 @@ class CheckTests(TestCase):
     def test_the_checks_say_what_to_do_about_a_missing_or_old_extension(self):
         for versions, problem, advice in [
             ((None, None), "queen.E004", "Install queen"),
-            (("1.1", "1.2"), "queen.E005", "ALTER EXTENSION queen UPDATE"),
-            ((None, "1.1"), "queen.E005", "Upgrade queen"),
-            ((None, "1.10"), "queen.W002", "CREATE EXTENSION queen"),
+            (("1.4", "2.0"), "queen.E005", "ALTER EXTENSION queen UPDATE"),
+            ((None, "1.4"), "queen.E005", "Upgrade queen"),
+            ((None, "10.0"), "queen.W002", "CREATE EXTENSION queen"),
         ]:
             with self.subTest(versions), mock.patch("pg_queen.django._setup._versions", return_value=versions):
                 self.assertIn(advice, problems(databases=["default"])[problem])
@@ -79,7 +79,7 @@ class MigrateTests(TestCase):
             with self.assertLogs("pg_queen.django") as logs:
                 call_command("migrate", verbosity=0)
         self.assertIn("may not declare the queues ['a']", logs.output[0])
-        self.assertEqual(sql("SELECT queue FROM queen.list_queues() WHERE queue = 'a'"), [])
+        self.assertEqual(sql("SELECT queue FROM queen.describe_queues() WHERE queue = 'a'"), [])
 
     @override_settings(TASKS=tasks_with(["a"], database="other"))
     def test_migrate_declares_the_queues_of_another_alias_but_not_from_a_test_database(self):
@@ -87,7 +87,7 @@ class MigrateTests(TestCase):
             with mock.patch.dict(connection.settings_dict, NAME=name):
                 call_command("migrate", verbosity=0)
             with connections["other"].cursor() as cursor:
-                cursor.execute("SELECT queue FROM queen.list_queues() WHERE queue = 'a'")
+                cursor.execute("SELECT queue FROM queen.describe_queues() WHERE queue = 'a'")
                 self.assertEqual(cursor.fetchall(), expected)
 
     @override_settings(TASKS=tasks_with(database="other"))

@@ -17,7 +17,7 @@ def notes():
     return sorted(Note.objects.values_list("text", flat=True))
 
 
-@override_settings(TASKS=tasks_with(defaults="1.4"))
+@override_settings(TASKS=tasks_with())
 class StepTests(TestCase):
     databases = {"default", "other"}
 
@@ -26,23 +26,16 @@ class StepTests(TestCase):
         run_tasks(raise_errors=False)
         self.assertEqual((wait_job(result.id).return_value, notes()), ("19.80", ["charged 2"]))
 
-    def test_a_step_or_a_task_can_opt_out_of_the_transaction(self):
+    def test_a_step_can_opt_out_of_the_transaction(self):
         steps.charge.enqueue(transaction=False)
-        steps.charge_loosely.enqueue()
         run_tasks(raise_errors=False)
-        self.assertEqual(notes(), ["charged 1", "charged 2", "loose 1", "loose 2"])
-
-    @override_settings(TASKS=tasks_with(defaults="1.3", reset_attempts=False))
-    def test_without_the_defaults_a_step_that_fails_outside_a_transaction_warns(self):
-        pg_queen._defaults._traps_met.clear()
-        steps.charge.enqueue()
-        with self.assertWarnsMessage(RuntimeWarning, "its writes stay"):
-            run_tasks(raise_errors=False)
+        self.assertEqual(notes(), ["charged 1", "charged 2"])
 
     def test_a_step_inside_atomic_is_refused(self):
-        steps.charge_in_atomic.enqueue()
-        with self.assertRaisesMessage(pg_queen.Fail, "outside atomic()"):
-            run_tasks()
+        for is_atomic in True, False:
+            steps.charge_in_atomic.enqueue(transaction=is_atomic)
+            with self.assertRaisesMessage(pg_queen.Fail, "outside atomic()"):
+                run_tasks()
 
     def test_exactly_once_undoes_a_failed_attempt_and_refuses_a_wait(self):
         steps.credit.enqueue()
@@ -125,12 +118,14 @@ class StepTests(TestCase):
         _, last = enqueue_flow(flow)
         self.assertEqual([it and it.id for it in enqueue_flow(flow)], [None, last.id])
         self.assertEqual(len(enqueued_tasks()), 2)
+        with override_settings(TASKS=tasks_with(duplicates="job")):
+            self.assertNotIn(None, enqueue_flow(flow))
 
 
 class StepWorkerTests(TransactionTestCase):
     def test_the_worker_commits_writes_with_their_step_or_task(self):
         self.addCleanup(clear_tasks)
-        with worker(options={"defaults": "1.4"}):
+        with worker():
             results = [wait_job(it.enqueue().id, PATIENCE) for it in (steps.charge, steps.credit)]
             refused = wait_job(steps.charge_in_atomic.enqueue().id, PATIENCE)
         self.assertEqual(repr([it.return_value for it in results]), "['19.80', {'long': 1, 'a': 2}]")
@@ -140,7 +135,7 @@ class StepWorkerTests(TransactionTestCase):
     def test_a_step_that_has_committed_has_not_failed_and_async_steps_are_atomic(self):
         self.addCleanup(clear_tasks)
         chosen = steps.ship_with_a_failing_hook, steps.charge_in_branches, steps.give_up_shipping
-        with worker(options={"defaults": "1.4"}):
+        with worker():
             results = [wait_job(it.enqueue().id, PATIENCE) for it in chosen]
         self.assertEqual([it.return_value for it in results], ["shipped", None, None])
         self.assertEqual(notes(), ["booked", "charged 2", "refunded", "shipped"])

@@ -39,9 +39,9 @@ module ActiveJob
 
       def insert(jobs, new_jobs)
         Queen::NewJob.insert(new_jobs) do |rows|
-          jobs.zip(new_jobs, rows) do |job, new_job, row|
+          jobs.zip(rows) do |job, row|
             job.provider_job_id = row.fetch("message_id")
-            job.queen_inserted(new_job, row)
+            job.queen_duplicate = row.fetch("duplicate")
           end
         end
       end

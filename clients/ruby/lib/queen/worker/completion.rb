@@ -7,7 +7,7 @@ module Queen
       # A report waits for no lock, and a heartbeat holds one until it has committed.
       PAUSE = 0.02
       TRIES = 1500
-      COMPLETE_CHECKED = "SELECT queen.acknowledge($1::uuid, queen.check_lease($1::uuid, $2::uuid, $3::jsonb))"
+      COMPLETE_CHECKED = "SELECT queen.complete($1::uuid, queen.check_lease($1::uuid, $2::uuid, $3::jsonb))"
       ACK_ALL = "SELECT min(queen.ack(lease, up_to)) FROM unnest($1::uuid[], $2::bigint[]) ends (lease, up_to)"
       ACK_ALL_CHECKED = "SELECT min(queen.ack(queen.check_lease(NULL, lease, committed), up_to)) " \
                         "FROM unnest($1::uuid[], $2::bigint[], $3::jsonb[]) ends (lease, up_to, committed)"
@@ -22,7 +22,7 @@ module Queen
           elsif committed
             Database.value(COMPLETE_CHECKED, delivery.message_id, token, committed, pool:)
           else
-            Database.value("SELECT queen.acknowledge($1::uuid, $2::uuid)", delivery.message_id, token, pool:)
+            Database.value("SELECT queen.complete($1::uuid, $2::uuid)", delivery.message_id, token, pool:)
           end
         rescue ActiveRecord::StatementInvalid => e
           Database.sqlstate(e.cause) == "QN001" ? false : raise

@@ -13,6 +13,8 @@ module Queen
 
       # The sources of the last declaration. Others are not taken from, since their limits may not be in force yet.
       attr_reader :served
+      # What to update, while the extension is too old.
+      attr_reader :awaited_update
 
       def initialize(protocol, sources, slots)
         @protocol = protocol
@@ -33,8 +35,16 @@ module Queen
         @repeat || now > @started_at + PATIENCE
       end
 
-      # Version 1.3 refuses reports with a progress or a run time.
-      def takes_progress? = @takes_progress || false
+      # Makes the first declaration, unless the extension is too old.
+      def introduce(session)
+        Extension.check(session)
+        @awaited_update = nil
+        @sources.discover(session)
+        declare
+      rescue Extension::Outdated => e
+        @awaited_update = e.message
+        raise
+      end
 
       def declare
         list = @sources.list
@@ -64,7 +74,7 @@ module Queen
                         library: "activejob-queen", version: VERSION, slots: @slots, defaults: "standard",
                         sources: list.map { |source| describe(source) }, cron: @sources.recurring.declaration }
         options = @repeat ? { repeat: true, uptime: (now - @started_at).round(3) } : {}
-        @protocol.declare(declaration.compact, **options).tap { |result| @takes_progress = result["takes_progress"] }
+        @protocol.declare(declaration.compact, **options)
       rescue PG::DataException => e
         raise SetupError, name_setting(e) unless @repeat && list.equal?(served)
 
@@ -78,7 +88,7 @@ module Queen
         options = @sources.inventory.options_for(queue, group).to_h.transform_values do |value|
           value.is_a?(ActiveSupport::Duration) ? Codec.interval(value) : value
         end
-        defaults = :unlimited if @sources.retries[source] == :unlimited # Version 1.3 refuses the field.
+        defaults = :unlimited if @sources.retries[source] == :unlimited
         { queue:, group:, defaults:, options: options.presence, repeat: @complete.include?(source) }.compact
       end
 
@@ -86,7 +96,6 @@ module Queen
         error.result.error_field(PG::PG_DIAG_MESSAGE_PRIMARY)
              .sub(/\Acron rule "#{Recurring::PREFIX}(.*?)" of queue ".*?":/o, 'config.queen.recurring, \1:')
              .sub(/\Aqueue (?=")/, "config.queen.queue_options of ")
-             .sub(/.*unknown field "defaults"\z/, "retries: :unlimited needs queen 1.4 on the server")
       end
 
       # At the start, a queue that the worker was told to serve and cannot is a mistake in the deployment.

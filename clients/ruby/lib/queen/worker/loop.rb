@@ -6,7 +6,6 @@ module Queen
     class Loop
       include Clock
 
-      NOT_UPDATED = "the database lacks the calls of queen 1.3, so the worker waits for ALTER EXTENSION queen UPDATE"
       LONGEST_SLEEP = 30
       # Seconds without a turn after which the loop counts as stuck. That is more than the deadlines of a turn allow.
       STUCK_AFTER = 300
@@ -32,13 +31,13 @@ module Queen
 
       # Runs before the threads start, so that a worker that cannot work says so and ends.
       def prepare
-        Database.check_version(@session.query(Database::VERSION_QUERY).first)
+        @session.connect
         # It must be waiting when the first job starts. If it cannot connect yet, it says so later.
         suppress(*Session::ERRORS) { waiter.session.connect }
-        @sources.prepare(@session)
-        @declaration.declare
-      rescue PG::UndefinedFunction
-        @burst ? raise(SetupError, NOT_UPDATED.sub("waits for", "needs")) : @backoff.failed(NOT_UPDATED)
+        @sources.prepare
+        @declaration.introduce(@session)
+      rescue Extension::Outdated => e
+        @burst ? raise : failed(e)
       rescue *Session::ERRORS => e
         raise CannotConnect, "cannot connect: #{e.message.strip}" unless @session.connected?
 
@@ -82,7 +81,7 @@ module Queen
       def trouble
         return "the worker is stopping" if @stopping
         return "the worker is starting" unless @thread
-        return NOT_UPDATED if @backoff.reason == NOT_UPDATED
+        return @declaration.awaited_update if @declaration.awaited_update
 
         "the database does not answer" if @backoff.reason || waiter.failing?
       end
@@ -107,6 +106,7 @@ module Queen
 
       # A call that has failed may have carried outcomes, heartbeats or a wake-up, so those come first.
       def call
+        @declaration.introduce(@session) unless @declaration.served
         report(everything: true, wake: true) if @backoff.reason || @stopping != @said_stopping
         @declaration.declare if declare_at <= now
         if room.positive? && (@taker.due_at <= now || @leases.just_ended.any?)
@@ -131,7 +131,7 @@ module Queen
         asked_at = now
         result = report_and_take
         taken = result.fetch("deliveries").map { |delivery| Lease.new(delivery, asked_at) }
-        taken.each { |lease| lease.measure(@mailbox) } if @declaration.takes_progress?
+        taken.each { |lease| lease.measure(@mailbox) }
         waiter.want(!@taker.expecting?)
         # A job may kill the process at once, and a pooler would hide that unless the worker is waiting.
         waiter.await_wait if result["pooled"] && taken.any?
@@ -187,7 +187,7 @@ module Queen
 
       # While leases are held, the pause stays short, since they may have been cut.
       def failed(error)
-        return @backoff.failed(NOT_UPDATED) if error.is_a?(PG::UndefinedFunction)
+        return @backoff.failed(error.message) if error.is_a?(Extension::Outdated)
 
         setup_error = error.is_a?(SetupError) ? error : Database.explain(error)
         @ended.call(setup_error) if setup_error

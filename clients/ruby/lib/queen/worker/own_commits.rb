@@ -5,7 +5,7 @@ module Queen
     # What a job or consumer has committed by itself, or tried to. A failover or crash can lose that and keep the
     # lease, so the server checks.
     class OwnCommits
-      # Version 1.3 gives no server_run, and cannot check.
+      # A test helper's delivery has no server_run, since it commits nothing.
       def initialize(server_run)
         @server_run = server_run
         @steps = []

@@ -41,7 +41,7 @@ module Queen
         @mutex = Mutex.new
       end
 
-      def prepare(session)
+      def prepare
         Rails.application.executor.wrap do
           @recurring = Recurring.new
           @inventory = Inventory.new(recurring)
@@ -54,7 +54,6 @@ module Queen
         @list = @logs.keys.freeze
         @names -= @list.map(&:first)
         add(@names.grep_v(/\*/))
-        discover(session)
       end
 
       # Whether queues may appear later.

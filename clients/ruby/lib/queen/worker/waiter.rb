@@ -125,7 +125,7 @@ module Queen
       end
 
       def failed(error)
-        setup_error = Database.explain(error) unless error.is_a?(PG::UndefinedFunction)
+        setup_error = Database.explain(error)
         raise setup_error if setup_error
 
         @backoff.failed("cannot wait for messages, and will try again: #{error.message}", error:)

@@ -23,17 +23,3 @@ async def order_async(text):
 
     job = current_job()
     return [await job.step_async("note", write), await job.wait_for_signal_async("approval")]
-
-
-@task
-def roll_back_a_step():
-    with transaction.atomic():
-        current_job().step("note", lambda: Note.objects.create(text="undone").pk)
-        transaction.set_rollback(True)
-
-
-@task
-@transaction.atomic
-def wait_before_the_commit():
-    current_job().step("note", lambda: Note.objects.create(text="undone").pk)
-    current_job().sleep("rest", 3600)

@@ -8,7 +8,7 @@ from django.db import connections, transaction
 from django.tasks import task
 
 import pg_queen
-from pg_queen.django import current_job, exactly_once, options
+from pg_queen.django import current_job, exactly_once
 from shop.models import Note
 
 
@@ -24,16 +24,10 @@ def charge(**step_options):
     return str(2 * current_job().step("charge", lambda: write_and_fail_once("charged"), **step_options))
 
 
-@options(strict_steps=False)
-@task
-def charge_loosely():
-    current_job().step("charge", lambda: write_and_fail_once("loose"))
-
-
 @task
 @transaction.atomic
-def charge_in_atomic():
-    current_job().step("charge", lambda: Note.objects.create(text="charged").pk)
+def charge_in_atomic(**step_options):
+    current_job().step("charge", lambda: Note.objects.create(text="charged").pk, **step_options)
 
 
 @task

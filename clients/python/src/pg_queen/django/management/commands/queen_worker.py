@@ -83,8 +83,7 @@ class Command(BaseCommand):
             logger.warning("%s", slip)
 
         worker_id = process_name("queen_worker")
-        defaults = backend.options.get("defaults")
-        app = pg_queen.App(lambda: _connect(backend, worker_id), codec=backend.codec, defaults=defaults)
+        app = pg_queen.App(lambda: _connect(backend, worker_id), codec=backend.codec)
         app.middleware(_fresh_connections)
         TaskRunner(backend, worker_id).register(app, queues)
         _declare_cron_rules(app, backend, queues)

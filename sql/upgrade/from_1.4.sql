@@ -1,0 +1,17 @@
+-- From 1.4 to 2.0.
+
+-- as installed: sql/12_updated_at.sql
+
+INSERT INTO queen_update.successors VALUES
+	('acknowledge', 'queen.complete', 'same right'),
+	('acknowledge_batch', 'queen.complete_batch', 'same right'),
+	('reject', 'queen.retry', 'same right'),
+	('schedule_cron', 'queen.declare_cron', 'same right'),
+	('redrive', 'queen.retry_dead', 'same right'),
+	('purge_dead', 'queen.delete_dead', 'same right'),
+	('count_messages', 'queen.count_jobs', 'same right'),
+	('list_crons', 'queen.list_cron_rules', 'other right'),
+	('list_dead', 'queen.search_dead', 'other right'),
+	('list_queues', 'queen.describe_queues', 'other right'),
+	('stat_queues', 'queen_internal.stat_queue_states', 'heir'),
+	('stat_groups', 'queen.stat_group_states', 'heir');
