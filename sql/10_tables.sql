@@ -105,7 +105,7 @@ ALTER TABLE queen.log_segments SET (
 );
 
 -- The last push with each dedup_key, one row per key. Concurrent pushes conflict on the unique index. Rows older than the queue's
--- dedup_window are ignored and reused. So are those whose message became a dead letter; a second row, keyed by a hash of the message_id, records that.
+-- dedup_window are ignored and reused. For a key with a window of its own, pushed_at is that window's end plus 5,000 years.
 -- A row with a blob is a run: it has up to a hundred keys of one push, and its key_hash numbers it. See src/log/push/README.md.
 CREATE TABLE queen.log_txns (
 	partition_id    bigint      NOT NULL,

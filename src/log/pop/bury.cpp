@@ -5,7 +5,6 @@
  */
 #include "log/pop/bury.h"
 
-#include "log/push/dedup.h"
 #include "log/segments/messages.h"
 #include "message/dead_letters.h"
 
@@ -59,9 +58,6 @@ log_bury(const LogBurial *letter, const LogReader *reader)
 																(long long) letter->msg_offset, letter->partition)));
 	}
 	insert_letter(letter, &frame, reader->pushed_at);
-	/* an older key has expired anyway */
-	if (reader->created_at > GetCurrentTimestamp() - letter->queue->options.dedup_window)
-		dedup_end(letter->partition_id, &frame.message_id);
 	segment_frames_close(&frames);
 }
 

@@ -11,6 +11,14 @@
 namespace queen
 {
 
+/* The commit stores a held cursor's rows. For one that can scroll, it begins the query again. */
+static bool
+is_repeated_for_hold(Portal portal)
+{
+	return portal != nullptr && portal->holdStore != nullptr && portal->strategy == PORTAL_ONE_SELECT &&
+		   (portal->cursorOptions & CURSOR_OPT_SCROLL) != 0 && !portal->atStart;
+}
+
 void
 guard_push(const char *function)
 {
@@ -21,6 +29,11 @@ guard_push(const char *function)
 	if (InSecurityRestrictedOperation() && !IsLogicalWorker())
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 						errmsg("cannot execute %s within security-restricted operation", function)));
+	if (is_repeated_for_hold(ActivePortal))
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("cannot execute %s again for cursor \"%s\"", function, ActivePortal->name),
+						errdetail("The commit repeats the query of a cursor WITH HOLD for the rows that were fetched."),
+						errhint("Declare the cursor NO SCROLL.")));
 	transaction_flush_first();
 }
 

@@ -12,7 +12,8 @@ namespace queen
 /*
  * Refuse a call that writes where the transaction may not: read-only (25006), on a standby (25006), in a parallel
  * operation (25000), inside a security-restricted operation such as an index expression run by VACUUM (42501), unless a
- * subscription applies changes. Direct table access checks none of these by itself.
+ * subscription applies changes, or a second time for a held cursor (55000).
+ * Direct table access checks none of these by itself.
  *   function: the SQL name, as "queen.push()"
  */
 void guard_push(const char *function);
