@@ -309,8 +309,8 @@ CREATE TABLE queen.messages (
 	last_error      text        COLLATE "C",
 	key_hash        bigint,                 -- of the header queen_key
 	message_text    text        COLLATE "C", -- in place of message, from queen.enqueue_array; json would have no equality
-	ttl_chosen      boolean,                -- expires_at is not the default; null if it was enqueued before version 1.2
-	expires_by_id   boolean,                -- true: the default ttl after the time in its id; false: never; null: see messages_expires_at_idx
+	ttl_chosen      boolean,                -- false: ignore expires_at, a default of version 1.2 to 1.4; null before 1.2
+	expires_by_id   boolean,                -- false: it never expires; true, from version 1.2 to 1.4, is like null
 	delivery_tag    uuid,                   -- src/message/delivery_tag.h
 	dedup_hash      uuid,                   -- of its dedup_key, as in job_keys; it follows the job to log_timers and dead_letters
 	flow            smallint,               -- src/workqueue/rows/message_rows.h; it follows the job to dead_letters
@@ -340,8 +340,8 @@ CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, e
 	WHERE state = 'READY' AND key_hash IS NOT NULL;
 -- the leases of a key, for limits that shared memory has no room to count
 CREATE INDEX messages_key_in_flight_idx ON queen.messages (log_id, key_hash, visible_at) WHERE state = 'IN_FLIGHT' AND key_hash IS NOT NULL;
--- the primary key finds the others when they expire
-CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at) WHERE expires_by_id IS NULL;
+-- only jobs with a time to live pay for an entry
+CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at) WHERE expires_by_id IS NOT FALSE;
 -- No change of state is HOT, at fillfactor 70 either. A vacuum takes 34 ms, with a cost delay 348; the threshold is 0.4 MB.
 ALTER TABLE queen.messages SET (
 	vacuum_truncate = off, toast.vacuum_truncate = off,

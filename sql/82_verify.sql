@@ -237,11 +237,7 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 	UNION ALL
 	SELECT 'message', format('message %s', m.message_id), format('expires at %s, which expires_by_id contradicts', m.expires_at), NULL, NULL, NULL
 	FROM queen.messages m
-	WHERE CASE m.expires_by_id
-		WHEN true THEN date_part('epoch', m.expires_at) - ('x' || encode(substr(uuid_send(m.message_id), 1, 6), 'hex'))::bit(48)::bigint / 1000::float8
-			NOT BETWEEN 604799 AND 604802 -- seven days, give or take the cleaner's slack
-		WHEN false THEN m.expires_at < '9999-01-01 UTC'
-	END
+	WHERE NOT m.expires_by_id AND m.expires_at < '9999-01-01 UTC'
 	UNION ALL
 	SELECT 'message', format('message %s', m.message_id), 'is promised by a timer, too', NULL, NULL, NULL
 	FROM queen.messages m JOIN queen.log_timers t USING (message_id)

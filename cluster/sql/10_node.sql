@@ -259,7 +259,7 @@ $$;
 -- What does not move with buckets.
 CREATE FUNCTION queen_node.count_leftovers()
 RETURNS bigint LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	SELECT (SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id) WHERE expires_at > now())
+	SELECT (SELECT count(*) FROM queen.messages JOIN queen.queues USING (log_id) WHERE expires_at > now() OR ttl_chosen IS NOT TRUE)
 		+ (SELECT count(*) FROM queen.dead_letters JOIN queen.queues USING (queue_id))
 $$;
 

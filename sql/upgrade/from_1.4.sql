@@ -15,3 +15,7 @@ INSERT INTO queen_update.successors VALUES
 	('list_queues', 'queen.describe_queues', 'other right'),
 	('stat_queues', 'queen_internal.stat_queue_states', 'heir'),
 	('stat_groups', 'queen.stat_group_states', 'heir');
+
+-- 1.4 found jobs with a time to live of 7 days by their ids
+DROP INDEX IF EXISTS queen.messages_expires_at_idx;
+CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at) WHERE expires_by_id IS NOT FALSE;

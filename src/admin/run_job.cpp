@@ -252,7 +252,7 @@ postpone(const Run *run, MessageRow *row)
 {
 	row->nulls[message_col_delivered_at] = true;
 	row->returns.requeued = false;
-	message_put_off(&run->reader.queue, row, run->delay);
+	message_put_off(row, run->delay);
 	if (row->expires_at <= row->visible_at)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("job would expire before the delay ends"),
 						errdetail("Its time to live ends at %s.", timestamptz_to_str(row->expires_at)),
@@ -272,7 +272,7 @@ time_out(const QueueRow *queue, const Job *job, MessageRow *row)
 		step.failure = nullptr;
 		step_update(step);
 	}
-	message_end_wait(queue, row, GetCurrentTimestamp());
+	message_end_wait(row, GetCurrentTimestamp());
 }
 
 Steered
@@ -307,7 +307,7 @@ run_message(Run *run, const Job *job)
 	if (run->delay > 0)
 		postpone(run, &row);
 	if ((row.flow & flow_needs_unmet) != 0)
-		message_begin_wait(&reader->queue, &row, needs_step, endless_wait);
+		message_begin_wait(&row, needs_step, endless_wait);
 	message_revise(&reader->messages, &job->row, &row, reader->queue.queue_id);
 	if ((row.flow & flow_needs_unmet) != 0)
 		job_rejoin_flow({reader->queue.queue_id, job->id}, row.flow, run->delay);

@@ -110,9 +110,9 @@ read_timer(const JobReader *reader, Job *job)
 	job->last_error = datum_or_0(slot, timer_col_last_error);
 	job->enqueued_at = time_or_none(slot, timer_col_created_at);
 	job->run_at = time_or_none(slot, timer_col_visible_at);
-	if (const Expiry expiry = expiry_of_new(&reader->queue, message.ttl, Max(job->run_at, reader->now));
-		expiry.at < expires_never)
-		job->expires_at = expiry.at;
+	if (const TimestampTz at = expiry_of_new(&reader->queue, message.ttl, Max(job->run_at, reader->now));
+		at < expires_never)
+		job->expires_at = at;
 	job->timer_key = given_key(job, job->timer.key);
 	job->held = row_is_locked(slot);
 	return true;
@@ -211,10 +211,7 @@ read_message(const JobReader *reader, Job *job)
 	job->attempts = row->attempts;
 	job->enqueued_at = time_or_none(slot, message_col_enqueued_at);
 	job->started_at = time_or_none(slot, message_col_delivered_at);
-	job->expires_at =
-		row->expires_at == expires_never || (message_waits_endlessly(row) && row->expires_at > row->visible_at)
-			? DT_NOEND
-			: row->expires_at;
+	job->expires_at = row->expires_at == expires_never ? DT_NOEND : row->expires_at;
 	job->held = row_is_locked(slot);
 	job->state = JobState::running;
 	if (message_is_leased(row, reader->now))

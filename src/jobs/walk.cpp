@@ -11,7 +11,6 @@
 #include "server/calls/uuids.h"
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/end/history.h"
-#include "workqueue/rows/expiry_scan.h"
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/message_content.h"
 
@@ -460,14 +459,14 @@ examine(JobWalk *walk, Job *job)
 bool
 has_expired(const JobReader *reader)
 {
-	ExpiredScan expired;
-	MessageRow row;
+	IndexScan scan;
 	bool found = false;
 
-	expired_scan_open(&expired, &reader->messages, reader->snapshot, DT_NOBEGIN, reader->now);
-	while (!found && expired_scan_next(&expired, &row))
-		found = row.log_id == reader->queue.log_id;
-	expired_scan_close(&expired);
+	message_scan_open(&scan, &reader->messages, MarkedIndex::expiry, reader->snapshot);
+	for (index_scan_start(&scan, {{key_up_to, reader->now}}); !found && index_scan_next(&scan);)
+		found = slot_int8(scan.slot, message_col_log_id) == reader->queue.log_id &&
+				expiry_of_slot(scan.slot) <= reader->now;
+	index_scan_close(&scan);
 	return found;
 }
 

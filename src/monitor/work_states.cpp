@@ -15,7 +15,7 @@
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/end/ending.h"
-#include "workqueue/rows/expiry_scan.h"
+#include "workqueue/rows/message_rows.h"
 
 namespace queen
 {
@@ -204,7 +204,7 @@ count_message(PriorityTally *lane, TupleTableSlot *slot, TimestampTz now)
 		gauges->in_flight++;
 		note_in_flight(gauges, slot);
 	}
-	else if (slot_int8(slot, message_col_expires_at) <= now)
+	else if (expiry_of_slot(slot) <= now)
 		gauges->expired++;
 	else if (is_exhausted(lane->queue, slot))
 		gauges->exhausted++;
@@ -333,23 +333,27 @@ reuse_distant(WorkStatePass *pass, PriorityTally *lane)
 void
 scan_expired(WorkStatePass *pass)
 {
-	ExpiredScan expired;
-	MessageRow row;
+	IndexScan expired;
 
-	expired_scan_open(&expired, &pass->messages, pass->snapshot, pass->expiry_floor, pass->now);
+	message_scan_open(&expired, &pass->messages, MarkedIndex::expiry, pass->snapshot);
+	index_scan_start(&expired, {{key_from, pass->expiry_floor}, {key_up_to, pass->now}});
 	pass->expiry_floor = pass->now;
-	while (expired_scan_next(&expired, &row))
+	while (index_scan_next(&expired))
 	{
 		PriorityTally *lane;
+		MessageRow row;
 
+		message_row_read(expired.slot, &row);
+		if (row.expires_at == expires_never)
+			continue;
 		pass->expiry_floor = Min(pass->expiry_floor, row.expires_at);
 		pass->visits++;
 		lane = lane_of(pass->queues, row.log_id, row.priority);
 		if (lane != nullptr &&
 			(!row.in_flight || (row.visible_at <= pass->now && row.visible_at < lane->floors.in_flight)))
-			count_message(lane, expired.scan.slot, pass->now);
+			count_message(lane, expired.slot, pass->now);
 	}
-	expired_scan_close(&expired);
+	index_scan_close(&expired);
 }
 
 /* Count the messages whose visibility timeout has ended. */
@@ -377,7 +381,7 @@ find_oldest_ready(WorkStatePass *pass, PriorityTally *lane, int64 *floor, int64 
 	while (index_scan_next(scan))
 	{
 		pass->visits++;
-		if (slot_int8(scan->slot, message_col_expires_at) <= pass->now)
+		if (expiry_of_slot(scan->slot) <= pass->now)
 			continue;
 		*floor = slot_int8(scan->slot, message_col_order);
 		lane->gauges->oldest_ready = Min(lane->gauges->oldest_ready, slot_int8(scan->slot, message_col_enqueued_at));

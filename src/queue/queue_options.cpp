@@ -549,14 +549,6 @@ queue_options_jsonb(const QueueRow *row)
 	return jsonb_parse(psprintf("{%s}", members.data));
 }
 
-bool
-queue_has_message_ttl(const QueueRow *row)
-{
-	constexpr int storage = option_named("message_ttl").storage;
-
-	return !row->nulls[queue_col_first_option + storage];
-}
-
 int64
 retry_delay_of(const QueueOptions *options, int32 attempts)
 {

@@ -36,7 +36,6 @@ inline constexpr int64 max_visibility = 6 * USECS_PER_HOUR;
 inline constexpr int32 max_attempts_limit = PG_INT16_MAX;
 inline constexpr int32 max_deliveries_limit = 1000;
 inline constexpr int64 min_ttl = USECS_PER_SEC;
-inline constexpr int64 ttl_default = 7 * USECS_PER_DAY;
 inline constexpr int64 max_ttl = max_retention;
 
 enum class OnDuplicate
@@ -108,9 +107,6 @@ Jsonb *library_defaults_print(Jsonb *stored);
  * a work queue; those of a log belong to each consumer group.
  */
 void queue_options_add_defaults(QueueRow *row, Jsonb *defaults);
-
-/* Was message_ttl set, even to its default? */
-bool queue_has_message_ttl(const QueueRow *row);
 
 /* The delay before delivery number attempts + 1, with its jitter. Never raises. */
 int64 retry_delay_of(const QueueOptions *options, int32 attempts);

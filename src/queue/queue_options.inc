@@ -11,10 +11,10 @@ OPTION(visibility_timeout, work, duration, 30 * USECS_PER_SEC, min_visibility, m
 	   "how long a delivered message is hidden, unless dequeue says otherwise")
 OPTION(max_delivery_attempts, work, integer, 5, 1, max_attempts_limit, 14,
 	   "deliveries of a message before it becomes a dead letter")
-OPTION(message_ttl, work, age, ttl_default, min_ttl, max_ttl, 15,
-	   "how long a message lives, unless enqueue says otherwise. If you set neither, it then becomes a dead letter; if you set either, even to 7 days, on_expiry applies")
+OPTION(message_ttl, work, age, option_off, min_ttl, max_ttl, 15,
+	   "how long a job lives, unless enqueue says otherwise")
 OPTION(on_expiry, work, expiry_end, OnExpiry::remove, 0, 1, in_jsonb,
-	   "what happens to a message when a ttl or message_ttl that you have set ends")
+	   "what happens to a job when its time to live ends")
 OPTION(keep_finished, work, age, option_off, 0, max_retention, in_jsonb,
 	   "keeps completed, cancelled, expired and replaced jobs for this long, with their results, and records each failed attempt")
 OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, min_lease_time, max_lease_time, 0,

@@ -391,7 +391,8 @@ job_line(const Export *out, TupleTableSlot *slot)
 	if (line.message_is_text)
 		line.set(message_col_message, message_json(&row));
 	line.set(message_col_state, CStringGetTextDatum(job_line_states[(int) state]));
-	line.set(message_col_ttl_chosen, BoolGetDatum(expiry_of_row(&out->queue, &row).chosen));
+	line.set(message_col_expires_at, TimestampTzGetDatum(row.expires_at));
+	line.set(message_col_ttl_chosen, BoolGetDatum(row.expires_at != expires_never));
 	line.nulls[message_col_visible_at] |= state == JobLineState::running;
 	add_rollbacks(out, slot, &row, &line);
 	return line;

@@ -364,7 +364,8 @@ import_job(Import *in, Line *line)
 	row.priority = DatumGetInt16(line->values[message_col_priority]);
 	row.key_hash = key_hash_of(key_of(headers));
 	row.order = put_next_order(target) + (row.key_hash != 0 ? keyed_orders : 0);
-	message_set_expiry(&row, {line->int8(message_col_expires_at), line->is_true(message_col_ttl_chosen)});
+	message_set_expiry(&row,
+					   line->is_true(message_col_ttl_chosen) ? line->int8(message_col_expires_at) : expires_never);
 	take_state(in, line, &row);
 	message_insert(&target->messages, &row, in->queue.queue_id);
 	in->greatest_unwritten = id;

@@ -44,7 +44,7 @@ check_encoding()
 						errhint("Run pg_dump without -E, and restore into a database with the original encoding.")));
 }
 
-/* SQL has changed the expiry of a message, which its id then no longer tells. */
+/* SQL has changed the expiry of a message, which may have had no entry in the index. */
 HeapTuple
 with_expiry_entry(const TriggerData *trigger)
 {

@@ -57,9 +57,6 @@ struct Agenda
 	/* for timers/clock_steps: ClockStep.noticed of the step that all rules have followed */
 	std::atomic<int64> rules_followed;
 
-	/* for workqueue/end/cleaner: the message id at which its audit goes on */
-	std::atomic<uint64> audited[2];
-
 	/* for workqueue/steps/news */
 	std::atomic<bool> has_job_news;
 	std::atomic<core::Micros> jobs_awaited_until;

@@ -15,10 +15,17 @@ namespace
 bool
 is_null_test(const Node *node, IndexPredicate::Test wanted)
 {
+	const auto is_column = [&](const Expr *tested) {
+		return IsA(tested, Var) && ((const Var *) tested)->varattno == wanted.column;
+	};
+
+	/* the update to 2.0 widens messages_expires_at_idx in this way, and we serve both forms */
+	if (const auto *test = (const BooleanTest *) node; IsA(node, BooleanTest))
+		return wanted.type == IS_NULL && test->booltesttype == IS_NOT_FALSE && is_column(test->arg);
+
 	const NullTest *test = (const NullTest *) node;
 
-	return IsA(node, NullTest) && test->nulltesttype == wanted.type && IsA(test->arg, Var) &&
-		   ((const Var *) test->arg)->varattno == wanted.column;
+	return IsA(node, NullTest) && test->nulltesttype == wanted.type && is_column(test->arg);
 }
 
 bool

@@ -6,18 +6,13 @@
 #include "workqueue/end/cleaner.h"
 
 #include <algorithm>
-#include <array>
-#include <bit>
 
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
-#include "server/calls/uuids.h"
 #include "server/memory/row_context.h"
 #include "server/processes/agenda.h"
-#include "server/settings.h"
 #include "server/transactions/subtransaction.h"
 #include "workqueue/end/ending.h"
-#include "workqueue/rows/expiry_scan.h"
 
 namespace queen
 {
@@ -39,12 +34,6 @@ struct ExpiryPass
 	int64 left;		  /* the first key that was not processed */
 	TimestampTz next; /* when more messages can be deleted */
 	bool warned;
-
-	/* After the index on expires_at it reads the primary key, whose mark passes no row with expires_by_id. */
-	bool is_by_id;
-	MarkedScan id_marked;
-	core::Uuid from_id;
-	TimestampTz id_left; /* the due time of the first such row */
 };
 
 constinit ExpiryPass pass = {};
@@ -164,17 +153,14 @@ void
 begin_pass(Oid install_id)
 {
 	const MarkKey key = {install_id, 0, 0, MarkedIndex::expiry};
-	const MarkKey id_key = id_expiry_mark(install_id);
 
 	pass = {};
-	/* the tickets must precede the snapshot, or a mark could pass a row that commits in between */
+	/* the ticket must precede the snapshot, or the mark could pass a row that commits in between */
 	marked_scan_begin(&pass.marked, &key);
-	marked_scan_begin(&pass.id_marked, &id_key);
 	pass.from = pass.marked.from;
-	pass.from_id = first_id_due_at(pass.id_marked.marked ? scan_mark(&id_key) : core::mark_bottom);
 	pass.left = core::mark_nothing;
 	pass.next = DT_NOEND;
-	pass.id_left = pass.now = GetCurrentTimestamp();
+	pass.now = GetCurrentTimestamp();
 }
 
 struct ExpiryStep
@@ -194,25 +180,43 @@ struct ExpiryStep
 	}
 };
 
-/* End a row that has expired, or note when to try again. */
-void
-expire(ExpiryStep *step, const IndexScan *scan, const MessageRow *row)
+/* Write a row whose stored expiry nobody has chosen, so that it leaves the index. */
+bool
+lift_expiry(ExpiryStep *step, const MessageRow *before)
 {
-	const TimestampTz until = message_is_leased(row, pass.now) ? row->visible_at : row->expires_at;
+	MessageRow row = *before;
+
+	if (step->queue.log_id != row.log_id && !queue_find_by_log(row.log_id, &step->queue))
+		return true;
+	if (!message_lock(&step->messages, before, step->snapshot, step->queue.queue_id, false))
+		return false;
+	message_revise(&step->messages, before, &row, step->queue.queue_id);
+	return true;
+}
+
+/* Deal with a row whose stored expiry has passed, or note when to try again. */
+void
+expire(ExpiryStep *step, const IndexScan *scan)
+{
+	MessageRow row;
+
+	message_row_read(scan->slot, &row);
+
+	const bool is_free = !message_is_leased(&row, pass.now);
+	const auto end = [&] { return end_expired(&step->messages, scan, &row, &step->queue); };
 
 	/* ask until the first row is deleted; the locks then keep the answer true */
-	if (until <= pass.now && step->ended == 0)
+	if (is_free && step->ended == 0)
 		step->altered = job_records_are_altered();
-	if (until <= pass.now &&
-		try_to_end(step->altered, [&] { return end_expired(&step->messages, scan, row, &step->queue); }))
+	if (is_free && (row.expires_at == expires_never ? lift_expiry(step, &row) : try_to_end(step->altered, end)))
 		step->ended++;
 	else
-		pass.next = Min(pass.next, Max(until, pass.now + core::bottom_interval));
+		pass.next = Min(pass.next, Max(is_free ? pass.now : row.visible_at, pass.now + core::bottom_interval));
 }
 
 /*
- * This and the next function return false if the step has ended first. The mark passes rows that are leased or locked,
- * maybe for hours; a scan from the bottom finds them.
+ * Returns false if the step has ended first. The mark passes rows that are leased or locked, maybe for hours; a scan from
+ * the bottom finds them.
  */
 bool
 expire_by_index(ExpiryStep *step)
@@ -220,112 +224,23 @@ expire_by_index(ExpiryStep *step)
 	IndexScan scan;
 	bool more = false;
 
-	expiry_index_scan_open(&scan, &step->messages, step->snapshot);
+	message_scan_open(&scan, &step->messages, MarkedIndex::expiry, step->snapshot);
 	for (index_scan_start(&scan, {{key_from, pass.from}}); index_scan_next(&scan);)
 	{
-		MessageRow row;
+		const TimestampTz at = slot_int8(scan.slot, message_col_expires_at);
 
 		marked_scan_reached(&pass.marked);
-		message_row_read(scan.slot, &row);
 		/* max_looks applies only between distinct keys, or each step would revisit the same rows */
-		more = step->is_full() || (step->looks >= max_looks && row.expires_at > pass.from);
+		more = step->is_full() || (step->looks >= max_looks && at > pass.from);
 		step->looks++;
-		pass.from = row.expires_at;
-		if (more || row.expires_at > pass.now)
+		pass.from = at;
+		if (more || at > pass.now)
 		{
-			pass.left = Min(pass.left, row.expires_at);
-			pass.next = Min(pass.next, more ? pass.next : row.expires_at);
+			pass.left = Min(pass.left, at);
+			pass.next = Min(pass.next, more ? pass.next : at);
 			break;
 		}
-		expire(step, &scan, &row);
-	}
-	index_scan_close(&scan);
-	/* the scan by id is no part of what this one costs */
-	if (!more)
-		marked_scan_reached(&pass.marked);
-	return !more;
-}
-
-/* The position must outlast a keeper, which may make a single pass. Any id will do, so a torn one is harmless. */
-core::Uuid
-exchange_audit_position(const core::Uuid &id)
-{
-	static constinit std::atomic<uint64> without_agenda[2] = {};
-	Agenda *agenda = agenda_here();
-	std::atomic<uint64> *position = agenda != nullptr ? agenda->audited : without_agenda;
-	const auto halves = std::bit_cast<std::array<uint64, 2>>(id);
-
-	return std::bit_cast<core::Uuid>(std::array{position[0].exchange(halves[0]), position[1].exchange(halves[1])});
-}
-
-/*
- * Rows that nobody has reported, such as those of a restore with disabled triggers, may lie below the mark. But so may
- * millions of jobs with a longer life. In place of a scan from the bottom, read the next few.
- */
-void
-audit_below_mark(IndexScan *scan, Oid install_id)
-{
-	const core::Uuid from = exchange_audit_position({});
-	const MarkKey key = id_expiry_mark(install_id);
-
-	index_scan_start(scan, {{key_from, &from}, {key_below, &pass.from_id}});
-	for (int looks = 0; index_scan_next(scan); looks++)
-	{
-		MessageRow row;
-
-		message_row_read(scan->slot, &row);
-		if (message_expires_by_id(&row))
-		{
-			pass.from_id = uuid_from_datum(row.values[message_col_id]);
-			scan_mark_lower(&key, id_due_time(pass.from_id));
-			break;
-		}
-		if (looks == max_looks)
-		{
-			(void) exchange_audit_position(uuid_from_datum(row.values[message_col_id]));
-			break;
-		}
-	}
-}
-
-bool
-expire_by_id(ExpiryStep *step)
-{
-	IndexScan scan;
-	bool more = false;
-
-	message_scan_open(&scan, &step->messages, MarkedIndex::none, step->snapshot);
-	if (pass.id_marked.ticket.bottom && pass.id_marked.reached == 0)
-		audit_below_mark(&scan, step->messages.install_id);
-	marked_scan_reached(&pass.id_marked);
-
-	const core::Uuid from = pass.from_id;
-
-	/* look ahead to the next pass, and no further, since the ids of the last days are mostly those of finished jobs */
-	expiry_id_scan_start(
-		&scan, &from,
-		pass.now + std::clamp<int64>(setting_maintain_interval * USECS_PER_SEC, longest_sleep, ttl_default / 2));
-	while (index_scan_next(&scan))
-	{
-		MessageRow row;
-
-		message_row_read(scan.slot, &row);
-		pass.from_id = uuid_from_datum(row.values[message_col_id]);
-
-		const TimestampTz due = id_due_time(pass.from_id);
-
-		more = step->is_full() || step->looks++ >= max_looks;
-		if (due > pass.now)
-			pass.next = Min(pass.next, due);
-		if (more || due > pass.now)
-			break;
-		if (!message_expires_by_id(&row))
-			continue;
-		pass.id_left = Min(pass.id_left, due);
-		if (row.expires_at > pass.now)
-			pass.next = Min(pass.next, row.expires_at);
-		else
-			expire(step, &scan, &row);
+		expire(step, &scan);
 	}
 	index_scan_close(&scan);
 	return !more;
@@ -544,16 +459,12 @@ messages_expire_step(bool first, TimestampTz *next)
 		begin_pass(step.messages.install_id);
 	step.snapshot = register_latest_snapshot();
 	PushActiveSnapshot(step.snapshot);
-	pass.is_by_id = pass.is_by_id || expire_by_index(&step);
-	done = pass.is_by_id && expire_by_id(&step);
+	done = expire_by_index(&step);
 	PopActiveSnapshot();
 	UnregisterSnapshot(step.snapshot);
 	message_table_close(&step.messages);
 	if (done)
-	{
 		marked_scan_end(&pass.marked, pass.left);
-		marked_scan_end(&pass.id_marked, pass.id_left);
-	}
 	*next = pass.next;
 	return !done;
 }

@@ -216,7 +216,7 @@ job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const Message
 	row.values[message_col_last_error] = CStringGetTextDatum(rollback_error);
 	row.nulls[message_col_delivered_at] = row.nulls[message_col_last_error] = false;
 	row.nulls[message_col_receipt] = true;
-	message_put_off(queue, &row, remaining_delay);
+	message_put_off(&row, remaining_delay);
 	if (!message_update_unless_locked(messages, before, &row, queue->queue_id))
 		return false;
 	failed_delivery_message_note(messages->install_id, row.log_id, row.order, false, aborted, 0);
@@ -227,7 +227,7 @@ job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const Message
 bool
 job_may_vanish(const QueueRow *queue, const MessageRow *row)
 {
-	return queue->options.on_expiry == OnExpiry::remove && expiry_of_row(queue, row).chosen &&
+	return queue->options.on_expiry == OnExpiry::remove &&
 		   !job_note_exists(row->log_id, uuid_from_datum(row->values[message_col_id]), JobNote::wanted);
 }
 

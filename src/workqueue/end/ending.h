@@ -57,7 +57,7 @@ JobEnd job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim,
 
 /*
  * Shared memory counts deliveries that rolled back, and holds the delay after them. A backoff beyond this must be stored
- * in the row: it has to outlast a restart and the default time to live, and must not hold the marks back.
+ * in the row: it has to outlast a restart, and must not hold the marks back.
  */
 inline bool
 job_must_store_rollbacks(const QueueRow *queue, int64 remaining_delay)

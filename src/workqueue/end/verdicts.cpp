@@ -177,9 +177,9 @@ put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict, int6
 	if (verdict->wakes_on_any)
 		row->flow |= flow_wakes_on_any;
 	if (verdict->awaited_step != nullptr)
-		message_begin_wait(queue, row, verdict->awaited_step, delay);
+		message_begin_wait(row, verdict->awaited_step, delay);
 	else
-		message_put_off(queue, row, delay);
+		message_put_off(row, delay);
 	/* to a framework, a retry is sent anew, and does not expire while it waits */
 	if (revision != nullptr && (revision->ttl != 0 || revision->extra_attempt))
 		message_set_expiry(row, expiry_of_new(queue, revision->ttl, row->visible_at));

@@ -22,9 +22,9 @@ wake(MessageTable *messages, const QueueRow *queue, const MessageRow *before, co
 	const bool is_delayed = step.kind == StepKind::needs && step.deadline != DT_NOEND && step.deadline > now;
 	MessageRow row = *before;
 
-	message_end_wait(queue, &row, now);
+	message_end_wait(&row, now);
 	if (is_delayed)
-		message_put_off(queue, &row, step.deadline - now);
+		message_put_off(&row, step.deadline - now);
 	else if (step.kind == StepKind::needs && row.attempts == 0 && row.nulls[message_col_last_error])
 	{
 		/* its old place is below the mark, among the entries that a held snapshot keeps */

@@ -20,7 +20,6 @@
 #include "workqueue/end/ending.h"
 #include "workqueue/put/key_holder.h"
 #include "workqueue/put/survivor.h"
-#include "workqueue/rows/expiry_scan.h"
 #include "workqueue/rows/keys.h"
 
 namespace queen
@@ -38,7 +37,7 @@ constexpr int revival_patience = 1000;
 JobKey
 key_of_existing(const core::Uuid &hash, const core::Uuid &id)
 {
-	return {hash, id, id_due_time(id) - ttl_default};
+	return {hash, id, job_id_time(id)};
 }
 
 bool
@@ -55,9 +54,8 @@ starts_in_time(const PutTarget *target, const KeyHolder *earlier, const WorkMess
 	const bool is_hurried = merged != nullptr && merged->priority > row->priority;
 	const TimestampTz start =
 		Max(earlier->not_before, is_hurried || message_is_waiting(row, target->now) ? 0 : row->visible_at);
-	const Expiry wanted = merged != nullptr ? expiry_of_duplicate(target, merged) : Expiry{};
 
-	return start < (wanted.chosen ? wanted.at : Max(wanted.at, row->expires_at));
+	return start < (merged != nullptr ? expiry_of_duplicate(target, merged) : row->expires_at);
 }
 
 bool

@@ -167,7 +167,7 @@ put_message(PutTarget *target, const WorkMessage *message)
 	uuid_store_unless_nil(message->dedup_hash, row.values, row.nulls, message_col_dedup_hash);
 	row.flow = message->flow;
 	if ((row.flow & flow_needs_unmet) != 0)
-		message_begin_wait(&target->queue, &row, needs_step, endless_wait);
+		message_begin_wait(&row, needs_step, endless_wait);
 	message_insert(&target->messages, &row, target->queue.queue_id);
 	event_note_work(target->messages.install_id, target->queue.queue_id, row.priority, Event::added, 1);
 	event_note_work(target->messages.install_id, target->queue.queue_id, row.priority, Event::bytes,

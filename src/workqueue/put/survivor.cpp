@@ -12,23 +12,11 @@
 namespace queen
 {
 
-Expiry
+TimestampTz
 expiry_of_duplicate(const PutTarget *target, const WorkMessage *duplicate)
 {
 	return expiry_of_new(&target->queue, duplicate->ttl, Max(target->now, duplicate->deliver_at));
 }
-
-namespace
-{
-
-/* It may be deleted unseen only if both producers have agreed to that. */
-Expiry
-merge_expiries(Expiry survivor, Expiry duplicate)
-{
-	return {Max(survivor.at, duplicate.at), survivor.chosen && duplicate.chosen};
-}
-
-} // namespace
 
 void
 survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, const WorkMessage *duplicate)
@@ -41,18 +29,10 @@ survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, c
 	/* nobody knows when one with needs would have started */
 	const TimestampTz wanted = (duplicate->flow & flow_needs_unmet) != 0 ? DT_NOEND : duplicate->deliver_at;
 	const TimestampTz start = Max(target->now, Min(before.deliver_at, wanted));
-	int64 ttl = 0;
+	const TimestampTz expiry = Max(expiry_of_new(&target->queue, before.ttl, Max(start, before.deliver_at)),
+								   expiry_of_duplicate(target, duplicate));
+	const int64 ttl = expiry != expires_never ? expiry - start : 0;
 
-	if (before.ttl != 0 || duplicate->ttl != 0 || queue_has_message_ttl(&target->queue))
-	{
-		const Expiry expiry = merge_expiries(expiry_of_new(&target->queue, before.ttl, Max(start, before.deliver_at)),
-											 expiry_of_duplicate(target, duplicate));
-
-		ttl = expiry.at != expires_never ? expiry.at - start : 0;
-		/* a timer's ttl always counts as chosen */
-		if (!expiry.chosen)
-			job_note_add(target->queue.log_id, before.id, JobNote::wanted);
-	}
 	if (start == target->now)
 	{
 		before.priority = priority;
@@ -75,19 +55,13 @@ survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, c
 void
 survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const WorkMessage *duplicate)
 {
-	const Expiry before = expiry_of_row(&target->queue, survivor);
-	const Expiry wanted = expiry_of_duplicate(target, duplicate);
 	MessageRow row = *survivor;
 
 	/* a write would revive an expired receipt for this transaction, which could then complete the duplicate unseen */
 	if (!row.nulls[message_col_receipt] &&
 		(row.tag.phase == DeliveryPhase::taken || row.tag.phase == DeliveryPhase::running))
 		row.tag.phase = DeliveryPhase::given_back;
-	/* two default expiries are not worth a write for each duplicate */
-	if (before.chosen || wanted.chosen || wanted.at - before.at > USECS_PER_DAY)
-		message_set_expiry(&row, merge_expiries(before, wanted));
-	if (before.chosen && !wanted.chosen && message_is_waiting(&row, target->now))
-		message_set_expiry(&row, {Max(row.expires_at, row.visible_at + ttl_default), false});
+	message_set_expiry(&row, Max(row.expires_at, expiry_of_duplicate(target, duplicate)));
 	row.priority = Max(row.priority, duplicate->priority);
 
 	const TimestampTz start = Max(target->now, duplicate->deliver_at);
@@ -103,7 +77,7 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 			row.visible_at = Max(start, DatumGetTimestampTz(row.values[message_col_delivered_at]));
 	}
 	if (row.priority != survivor->priority || row.visible_at != survivor->visible_at ||
-		row.expires_at != survivor->expires_at || expiry_of_row(&target->queue, &row).chosen != before.chosen)
+		row.expires_at != survivor->expires_at)
 		message_revise(&target->messages, survivor, &row, target->queue.queue_id);
 	else
 		message_leave(&target->messages, survivor, target->queue.queue_id);
@@ -112,10 +86,7 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 void
 survivor_merge_running(PutTarget *target, const MessageRow *survivor, const WorkMessage *duplicate)
 {
-	const Expiry expiry = expiry_of_row(&target->queue, survivor);
-	const Expiry wanted = expiry_of_duplicate(target, duplicate);
-
-	if (expiry.chosen && (wanted.at > expiry.at || !wanted.chosen))
+	if (expiry_of_duplicate(target, duplicate) > survivor->expires_at)
 		job_note_add(survivor->log_id, uuid_from_datum(survivor->values[message_col_id]), JobNote::wanted);
 }
 

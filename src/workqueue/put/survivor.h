@@ -12,7 +12,7 @@
 namespace queen
 {
 
-Expiry expiry_of_duplicate(const PutTarget *target, const WorkMessage *duplicate);
+TimestampTz expiry_of_duplicate(const PutTarget *target, const WorkMessage *duplicate);
 
 /* The survivor is a locked timer. It becomes a message at once if it is then due. */
 void survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, const WorkMessage *duplicate);

@@ -5,8 +5,8 @@
  */
 #include "workqueue/rows/job_notes.h"
 
+#include "core/uuid7.h"
 #include "server/calls/uuids.h"
-#include "workqueue/rows/expiry_scan.h"
 
 namespace queen
 {
@@ -48,12 +48,26 @@ may_have_keys(IndexScan *scan, int64 log_id)
 	return index_scan_next_entry(scan, ForwardScanDirection);
 }
 
+constexpr TimestampTz time_of_nil_id = ((int64) UNIX_EPOCH_JDATE - POSTGRES_EPOCH_JDATE) * USECS_PER_DAY;
+
+core::Uuid
+first_id_at(TimestampTz at)
+{
+	constexpr int time_bytes = 6;
+	uint64 ms = (uint64) (at - time_of_nil_id) / 1000;
+	core::Uuid id = {};
+
+	for (int i = time_bytes - 1; i >= 0; i--, ms >>= 8)
+		id.bytes[i] = (uint8) ms;
+	return id;
+}
+
 /* The key of a note begins with the time in its job's id, where the hash of a dedup_key hardly ever falls. */
 void
 scan_start_between(IndexScan *scan, int64 log_id, TimestampTz from, TimestampTz until, core::Uuid (&bounds)[2])
 {
-	bounds[0] = first_id_due_at(from);
-	bounds[1] = first_id_due_at(until);
+	bounds[0] = first_id_at(from);
+	bounds[1] = first_id_at(until);
 	index_scan_start(scan, {log_id, {key_from, &bounds[0]}, {key_below, &bounds[1]}});
 }
 
@@ -63,7 +77,7 @@ may_have_notes(const MessageTable *messages, TupleTableSlot *message)
 {
 	NoteRange *range = &messages->notes;
 	const int64 log_id = slot_int8(message, message_col_log_id);
-	const TimestampTz at = id_due_time(uuid_from_datum(slot_datum(message, message_col_id)));
+	const TimestampTz at = job_id_time(uuid_from_datum(slot_datum(message, message_col_id)));
 	core::Uuid bounds[2];
 	IndexScan scan;
 
@@ -97,6 +111,12 @@ insert_note(IndexScan *scan, int64 log_id, const core::Uuid &id, JobNote note)
 }
 
 } // namespace
+
+TimestampTz
+job_id_time(const core::Uuid &id)
+{
+	return time_of_nil_id + (int64) core::uuid7_millis(id) * 1000;
+}
 
 void
 job_note_add(int64 log_id, const core::Uuid &id, JobNote note)

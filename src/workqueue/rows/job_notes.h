@@ -34,6 +34,9 @@ enum class JobNote : uint8
 	replaced = 0x80,  /* it is not delivered again */
 };
 
+/* When an id was made, rounded down to a millisecond. */
+TimestampTz job_id_time(const core::Uuid &id);
+
 /* Does nothing in a queue without dedup keys. */
 void job_note_add(int64 log_id, const core::Uuid &id, JobNote note);
 

@@ -8,7 +8,6 @@
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/counts/rollup.h"
 #include "workqueue/counts/shard_choice.h"
-#include "workqueue/rows/expiry_scan.h"
 #include "workqueue/rows/leases.h"
 
 namespace queen
@@ -22,8 +21,21 @@ static_assert(message_col_log_id == counted_col_log_id && message_col_order == c
 			  message_col_shard == counted_col_shard && message_col_state == counted_col_state &&
 			  message_col_delivered_at == counted_col_delivered_at && message_col_receipt == counted_col_receipt);
 
-/* In a row without ttl_chosen, a default that was renewed is known by its length: whole weeks and a microsecond. */
-constexpr int64 renewed_ttl_mark = 1;
+/*
+ * Versions before 1.2 did not record whether a time to live was chosen. Their default was a week, and one that a delay
+ * had renewed lasted whole weeks and a microsecond.
+ */
+bool
+seems_chosen(TupleTableSlot *slot)
+{
+	constexpr int64 week = 7 * USECS_PER_DAY;
+	const int64 ttl = slot_int8(slot, message_col_expires_at) - slot_int8(slot, message_col_enqueued_at);
+	QueueRow queue;
+
+	if (ttl != week)
+		return ttl % week != 1;
+	return queue_find_by_log(slot_int8(slot, message_col_log_id), &queue) && queue.options.message_ttl == week;
+}
 
 /* Change the counts of the row's shard. */
 void
@@ -82,7 +94,7 @@ note_expiry(const MessageTable *messages, const MessageRow *before, const Messag
 {
 	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
 
-	if (row->expires_at != before->expires_at || message_expires_by_id(row) != message_expires_by_id(before))
+	if (row->expires_at != before->expires_at)
 		scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
 }
 
@@ -237,43 +249,41 @@ message_row_read(TupleTableSlot *slot, MessageRow *row)
 	row->flow = DatumGetInt16(row->nulls[message_col_flow] ? 0 : row->values[message_col_flow]);
 	row->attempts = DatumGetInt16(row->values[message_col_attempts]);
 	row->expires_at = DatumGetTimestampTz(row->values[message_col_expires_at]);
+	if (row->expires_at != expires_never && expiry_of_slot(slot) == expires_never)
+		message_set_expiry(row, expires_never);
 	row->in_flight = !row->nulls[message_col_visible_at];
 	row->visible_at = row->in_flight ? DatumGetTimestampTz(row->values[message_col_visible_at]) : 0;
 }
 
-Expiry
+TimestampTz
 expiry_of_new(const QueueRow *queue, int64 ttl, TimestampTz start)
 {
-	const bool chosen = ttl != 0 || queue_has_message_ttl(queue);
-
 	if (ttl == 0)
 		ttl = queue->options.message_ttl;
 	/* a delayed job can start at the end of time, where the sum would overflow */
-	return {ttl == option_off || start >= expires_never - ttl ? expires_never : start + ttl, chosen};
+	return ttl == option_off || start >= expires_never - ttl ? expires_never : start + ttl;
 }
 
-Expiry
-expiry_of_row(const QueueRow *queue, const MessageRow *row)
+TimestampTz
+expiry_of_slot(TupleTableSlot *slot)
 {
-	const int64 ttl = row->expires_at - DatumGetTimestampTz(row->values[message_col_enqueued_at]);
+	const bool is_chosen = slot_attisnull(slot, message_col_ttl_chosen + 1)
+							   ? seems_chosen(slot)
+							   : DatumGetBool(slot_datum(slot, message_col_ttl_chosen));
 
-	if (!row->nulls[message_col_ttl_chosen])
-		return {row->expires_at, DatumGetBool(row->values[message_col_ttl_chosen])};
-	/* versions before 1.2 did not record it */
-	if (ttl % ttl_default == renewed_ttl_mark)
-		return {row->expires_at, row->expires_at == expires_never};
-	return {row->expires_at,
-			ttl != ttl_default || (queue_has_message_ttl(queue) && queue->options.message_ttl == ttl_default)};
+	return is_chosen ? slot_int8(slot, message_col_expires_at) : expires_never;
 }
 
 void
-message_set_expiry(MessageRow *row, Expiry expiry)
+message_set_expiry(MessageRow *row, TimestampTz at)
 {
-	row->nulls[message_col_expires_by_id] |= row->expires_at != expiry.at;
-	row->expires_at = expiry.at;
-	row->values[message_col_expires_at] = TimestampTzGetDatum(expiry.at);
-	row->values[message_col_ttl_chosen] = BoolGetDatum(expiry.chosen);
+	row->expires_at = at;
+	row->values[message_col_expires_at] = TimestampTzGetDatum(at);
+	row->values[message_col_ttl_chosen] = BoolGetDatum(true);
 	row->nulls[message_col_expires_at] = row->nulls[message_col_ttl_chosen] = false;
+	/* false keeps the row out of the index on expires_at */
+	row->values[message_col_expires_by_id] = BoolGetDatum(false);
+	row->nulls[message_col_expires_by_id] = at != expires_never;
 }
 
 TimestampTz
@@ -287,7 +297,7 @@ message_hidden_until(const MessageRow *row, int64 delay)
 }
 
 void
-message_put_off(const QueueRow *queue, MessageRow *row, int64 delay)
+message_put_off(MessageRow *row, int64 delay)
 {
 	row->in_flight = true;
 	/* after the clock was set back, the delay must not count from the future */
@@ -295,28 +305,25 @@ message_put_off(const QueueRow *queue, MessageRow *row, int64 delay)
 		row->values[message_col_delivered_at] =
 			TimestampTzGetDatum(Min(DatumGetTimestampTz(row->values[message_col_delivered_at]), GetCurrentTimestamp()));
 	row->visible_at = message_hidden_until(row, delay);
-	if (delay == 0 || expiry_of_row(queue, row).chosen)
-		return;
-	message_set_expiry(row, {Max(row->expires_at, row->visible_at + ttl_default), false});
 }
 
 void
-message_begin_wait(const QueueRow *queue, MessageRow *row, const char *step, int64 timeout)
+message_begin_wait(MessageRow *row, const char *step, int64 timeout)
 {
 	row->nulls[message_col_delivered_at] = true;
-	message_put_off(queue, row, timeout);
+	message_put_off(row, timeout);
 	row->flow |= flow_has_steps;
 	row->values[message_col_awaited_step] = CStringGetTextDatum(step);
 	row->nulls[message_col_awaited_step] = false;
 }
 
 void
-message_end_wait(const QueueRow *queue, MessageRow *row, TimestampTz at)
+message_end_wait(MessageRow *row, TimestampTz at)
 {
-	if (!expiry_of_row(queue, row).chosen)
-		message_set_expiry(row, {at + ttl_default, false});
 	row->values[message_col_enqueued_at] = TimestampTzGetDatum(Min(at, row->expires_at - 1));
-	row->nulls[message_col_expires_by_id] = row->nulls[message_col_awaited_step] = true;
+	/* seems_chosen would judge by the new enqueued_at */
+	message_set_expiry(row, row->expires_at);
+	row->nulls[message_col_awaited_step] = true;
 	row->flow &= ~flow_needs_unmet;
 	row->visible_at = at;
 }
@@ -340,7 +347,6 @@ void
 message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 {
 	const MarkKey expiry = {messages->install_id, 0, 0, MarkedIndex::expiry};
-	const MarkKey by_id = id_expiry_mark(messages->install_id);
 
 	Assert(row->nulls[message_col_receipt]);
 	row->values[message_col_log_id] = Int64GetDatum(row->log_id);
@@ -348,14 +354,11 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 	row->values[message_col_priority] = Int16GetDatum(row->priority);
 	row->values[message_col_key_hash] = Int64GetDatum(row->key_hash);
 	row->nulls[message_col_key_hash] = row->key_hash == 0;
-	message_spare_expiry_entry(row);
 	fill_state(messages, row);
 	table_writer_add(writer_of(messages), &messages->batch, row->values, row->nulls);
 	note_there(messages, row, queue_id, row->nulls[message_col_awaited_step] ? 1 : 0);
 	count(messages, row, !row->in_flight, row->in_flight);
-	if (message_expires_by_id(row))
-		scan_mark_note_inserted(&by_id, row->expires_at - id_expiry_slack, 0, 0);
-	else
+	if (row->expires_at != expires_never)
 		scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
 }
 
@@ -485,7 +488,11 @@ message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex ind
 {
 	const LOCKMODE mode = mode_of(messages);
 
-	Assert(index != MarkedIndex::expiry);
+	if (index == MarkedIndex::expiry)
+		return index_scan_open_own(scan, messages->table,
+								   open_partial_index(messages->table, {message_col_expires_at + 1},
+													  {.tests = {{message_col_expires_by_id + 1, IS_NULL}}}, mode),
+								   mode, snapshot);
 	if (index == MarkedIndex::in_flight)
 		return in_flight_scan_open(scan, messages->table, in_flight_all, snapshot);
 	if (index != MarkedIndex::ready)

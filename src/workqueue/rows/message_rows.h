@@ -67,7 +67,7 @@ inline constexpr int64 keyed_orders = INT64CONST(1) << 62;
 struct NoteRange
 {
 	int64 log_id;
-	TimestampTz from; /* of id_due_time */
+	TimestampTz from; /* of job_id_time */
 	bool is_empty;
 	Snapshot before; /* null until the first search, which it precedes */
 };
@@ -108,20 +108,15 @@ struct MessageRow
 	bool nulls[message_cols];
 };
 
-/* The end of a message's time to live. */
-struct Expiry
-{
-	TimestampTz at;
-	bool chosen; /* by its producer or the queue's owner, and not by default */
-};
-
 /* 9999-01-01, because many drivers cannot read an infinite time. */
 inline constexpr TimestampTz expires_never = 2921575 * USECS_PER_DAY;
 
 /* Of a message that enters the queue at start, with this ttl or else the queue's. */
-Expiry expiry_of_new(const QueueRow *queue, int64 ttl, TimestampTz start);
-Expiry expiry_of_row(const QueueRow *queue, const MessageRow *row);
-void message_set_expiry(MessageRow *row, Expiry expiry);
+TimestampTz expiry_of_new(const QueueRow *queue, int64 ttl, TimestampTz start);
+
+/* Versions before 2.0 stored an expiry that nobody had chosen. This function and message_row_read take it for none. */
+TimestampTz expiry_of_slot(TupleTableSlot *slot);
+void message_set_expiry(MessageRow *row, TimestampTz at);
 
 /* Use RowExclusiveLock to write. Closing makes the writes visible to this transaction. */
 void message_table_open(MessageTable *messages, LOCKMODE mode);
@@ -178,14 +173,14 @@ message_is_undelivered(const MessageRow *row)
 /* The end of a delay that begins now. It is never before the last delivery, even if the clock was set back. */
 TimestampTz message_hidden_until(const MessageRow *row, int64 delay);
 
-/* Hide a row, which the caller then writes, for a delay from now on. The default time to live starts again after it. */
-void message_put_off(const QueueRow *queue, MessageRow *row, int64 delay);
+/* Hide a row, which the caller then writes, for a delay from now on. */
+void message_put_off(MessageRow *row, int64 delay);
 
 /* The same until a step is written. */
-void message_begin_wait(const QueueRow *queue, MessageRow *row, const char *step, int64 timeout);
+void message_begin_wait(MessageRow *row, const char *step, int64 timeout);
 
-/* The job enters the queue anew, so that neither its age nor the default time to live counts the wait. */
-void message_end_wait(const QueueRow *queue, MessageRow *row, TimestampTz at);
+/* The job enters the queue anew, so that its age does not count the wait. */
+void message_end_wait(MessageRow *row, TimestampTz at);
 
 /* admission_open for a work queue. Its messages are identified by their order. */
 void work_admission_open(Admission *admission, const QueueRow *queue);
@@ -232,7 +227,8 @@ void message_delete(MessageTable *messages, const MessageRow *row, int64 queue_i
 
 /*
  * Scan a log's messages of one priority, starting at a key. Priority 0 scans all of the log's messages in the index.
- * For MarkedIndex::none, use index_scan_first with a message id; for expiry, see expiry_scan.h.
+ * For MarkedIndex::none, use index_scan_first with a message id. The index of expiry has all logs, and may
+ * hold an expires_at that the row as read does not have.
  */
 void message_scan_open(IndexScan *scan, const MessageTable *messages, MarkedIndex index, Snapshot snapshot);
 void message_scan_start(IndexScan *scan, MarkedIndex index, int64 log_id, int16 priority, int64 from);

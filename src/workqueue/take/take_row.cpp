@@ -119,11 +119,11 @@ without_unstarted(MessageRow row)
 
 /* Of its last delivery, or of its wait for a step. */
 void
-record_timeout(const Take *take, MessageRow *row)
+record_timeout(MessageRow *row)
 {
 	job_record_timeout(row);
 	if (!row->nulls[message_col_awaited_step])
-		message_end_wait(take->queue, row, row->visible_at);
+		message_end_wait(row, row->visible_at);
 }
 
 int64
@@ -213,7 +213,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (!limits_admit(take, &before))
 		return RowOutcome::refused;
 
-	record_timeout(take, &row);
+	record_timeout(&row);
 	row.tag = new_delivery_tag(take->worker, row.tag.unreported, deliveries + 1 >= limit);
 	receipt_mint(&receipt);
 	row.in_flight = true;
@@ -275,7 +275,7 @@ line_up(Take *take, TupleTableSlot *slot)
 
 	MessageRow row = without_unstarted(before);
 
-	record_timeout(take, &row);
+	record_timeout(&row);
 	choose_place_in_line(take, &row);
 	row.in_flight = false;
 	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) &&
