@@ -22,7 +22,6 @@
 #include "server/rights/guards.h"
 #include "server/settings.h"
 #include "server/transactions/timed_wait.h"
-#include "workqueue/rows/receipts.h"
 #include "workqueue/take/take.h"
 
 namespace queen
@@ -252,7 +251,6 @@ attempt(Round *round, BatchItems items)
 			items = batch_lock(&round->batch, items);
 			if (items.empty())
 				return;
-			own_receipts_outlast_leases = true;
 
 			const Datum result = handler_call(&run->row, &round->target, items, run->commits, &round->watch);
 
@@ -270,7 +268,6 @@ attempt(Round *round, BatchItems items)
 		});
 	});
 
-	own_receipts_outlast_leases = false;
 	/* a delivery that is rolled back would still count towards a rate, and a later job could get its permit */
 	if (error == nullptr && round->next != nullptr && monotonic_now() - began_at < short_call &&
 		order() == HandlerOrder::none && !ConfigReloadPending && !round->has_limits)

@@ -50,6 +50,9 @@ for_one(FunctionCallInfo fcinfo, DeliveryEnd end, Datum detail = 0, int64 delay 
 
 	check_receipt_right(fcinfo);
 	deliveries_end({&verdict, 1});
+	/* the caller's writes must not commit, since the job may run again. With a requeue, it has none to lose */
+	if (!verdict.accepted() && end != DeliveryEnd::requeue)
+		raise_receipt_lost(verdict.message_id);
 	return BoolGetDatum(verdict.accepted());
 }
 

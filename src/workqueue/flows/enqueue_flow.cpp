@@ -280,10 +280,7 @@ queen_enqueue_children(PG_FUNCTION_ARGS)
 	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", option_fields, &on_failure, "option");
 	InitMaterializedSRF(fcinfo, 0);
 	if (!running_job_lock(&running))
-		ereport(ERROR, (errcode(errcode_lease_lost),
-						errmsg("the receipt of job %s is not valid", uuid_text(running.message_id)),
-						errdetail("Its delivery has ended or timed out, or the job was cancelled."),
-						errhint("Roll back, and stop working on the job.")));
+		raise_receipt_lost(running.message_id);
 
 	const JobLink link = {running.job,
 						  running.step,

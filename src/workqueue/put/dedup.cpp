@@ -21,6 +21,7 @@
 #include "workqueue/put/key_holder.h"
 #include "workqueue/put/survivor.h"
 #include "workqueue/rows/keys.h"
+#include "workqueue/rows/receipts.h"
 
 namespace queen
 {
@@ -58,6 +59,13 @@ starts_in_time(const PutTarget *target, const KeyHolder *earlier, const WorkMess
 	return start < (merged != nullptr ? expiry_of_duplicate(target, merged) : row->expires_at);
 }
 
+/* A consumer whose lease has ended may still be at work, and may still complete the job. */
+bool
+may_be_running(const KeyHolder *earlier)
+{
+	return earlier->fate == Fate::running || (earlier->fate == Fate::retrying && message_has_receipt(&earlier->row));
+}
+
 bool
 is_duplicate(const PutTarget *target, const KeyHolder *earlier, DuplicateJob action, const WorkMessage *message)
 {
@@ -75,7 +83,7 @@ is_duplicate(const PutTarget *target, const KeyHolder *earlier, DuplicateJob act
 	if (options->dedup_until == DedupUntil::delivered)
 		return fate <= Fate::waiting;
 	/* a job that is running cannot stand for one with a time of its own, such as its own next run */
-	if (fate == Fate::running && action == DuplicateJob::drop)
+	if (may_be_running(earlier) && action == DuplicateJob::drop)
 		return !message->scheduled;
 	return fate <= Fate::running;
 }
@@ -124,11 +132,11 @@ keep_earlier(PutTarget *target, KeyHolder *earlier, const WorkMessage *duplicate
 	{
 		hold_running(target, earlier);
 		survivor_merge_running(target, &earlier->row, duplicate);
-		if (target->queue.options.dedup_until == DedupUntil::done)
-			successor_remember(&target->queue, &earlier->row, duplicate);
 	}
 	else if (earlier->fate != Fate::done)
 		survivor_merge_waiting(target, &earlier->row, duplicate);
+	if (may_be_running(earlier) && target->queue.options.dedup_until == DedupUntil::done)
+		successor_remember(&target->queue, &earlier->row, duplicate);
 }
 
 /* A jsonb, or 0. */

@@ -92,7 +92,8 @@ lock_message(KeyLock *lock)
 																	 row_is_own(slot), &holder->not_before);
 
 	holder->fate = Fate::running;
-	if (receipt_is_alive(row, slot, now))
+	/* nobody else can have had a row that this transaction has written */
+	if (message_is_leased(row, now) || (message_has_receipt(row) && row_is_own(slot)))
 		return true;
 	if (job_due_end(queue, row, JobClaim::none, deliveries, now) != JobEnd::none)
 		holder->fate = Fate::lost;

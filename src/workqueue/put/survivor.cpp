@@ -57,10 +57,6 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 {
 	MessageRow row = *survivor;
 
-	/* a write would revive an expired receipt for this transaction, which could then complete the duplicate unseen */
-	if (!row.nulls[message_col_receipt] &&
-		(row.tag.phase == DeliveryPhase::taken || row.tag.phase == DeliveryPhase::running))
-		row.tag.phase = DeliveryPhase::given_back;
 	message_set_expiry(&row, Max(row.expires_at, expiry_of_duplicate(target, duplicate)));
 	row.priority = Max(row.priority, duplicate->priority);
 

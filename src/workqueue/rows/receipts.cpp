@@ -5,6 +5,7 @@
  */
 #include "workqueue/rows/receipts.h"
 
+#include "server/calls/errors.h"
 #include "server/calls/uuids.h"
 #include "server/settings.h"
 
@@ -37,8 +38,6 @@ tag_of(const pg_uuid_t *receipt)
 }
 
 } // namespace
-
-constinit bool own_receipts_outlast_leases = false;
 
 static void
 put_pid(pg_uuid_t *receipt, int pid)
@@ -87,28 +86,6 @@ fetch_by_place(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid
 		   memcmp(DatumGetUUIDP(slot_datum(slot, message_col_id)), message_id, UUID_LEN) == 0;
 }
 
-bool
-receipt_is_alive(const MessageRow *row, TupleTableSlot *slot, TimestampTz now, bool for_worker)
-{
-	if (message_is_leased(row, now))
-		return true;
-	/* nobody else can have had a row that this transaction has written */
-	return !row->nulls[message_col_receipt] && row->tag.phase != DeliveryPhase::given_back &&
-		   (for_worker || row_is_own(slot));
-}
-
-static bool
-is_valid(const ReceiptReader *reader, const pg_uuid_t *receipt)
-{
-	const MessageRow *row = &reader->row;
-
-	if (row->nulls[message_col_receipt] ||
-		memcmp(DatumGetUUIDP(row->values[message_col_receipt]), receipt, UUID_LEN) != 0)
-		return false;
-	return receipt_is_alive(row, reader->scan.slot, GetCurrentTimestamp(),
-							reader->for_worker || (own_receipts_outlast_leases && receipt_is_of(receipt, MyProcPid)));
-}
-
 /* Find the message's queue. Returns false if it is gone or belongs to another tenant. */
 static bool
 find_queue(ReceiptReader *reader)
@@ -116,6 +93,16 @@ find_queue(ReceiptReader *reader)
 	if (!reader->has_queue || reader->queue.log_id != reader->row.log_id)
 		reader->has_queue = queue_find_by_log(reader->row.log_id, &reader->queue);
 	return reader->has_queue && memcmp(&reader->queue.tenant, reader->tenant, UUID_LEN) == 0;
+}
+
+void
+raise_receipt_lost(const pg_uuid_t *message_id)
+{
+	ereport(ERROR, (errcode(errcode_lease_lost), errmsg("the receipt of job %s is not valid", uuid_text(message_id)),
+					errdetail("The job has been delivered again or has ended, or the receipt has been used."),
+					errhint("Roll back the work on the job. For longer work, use a longer visibility_timeout, or call "
+							"queen.change_visibility() in time.")));
+	pg_unreachable();
 }
 
 void
@@ -156,7 +143,8 @@ receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t
 	if (!fetch_by_place(reader, message_id, receipt) && !index_scan_first(&reader->scan, {message_id}))
 		return false;
 	message_row_read(reader->scan.slot, &reader->row);
-	return is_valid(reader, receipt) && find_queue(reader);
+	return message_has_receipt(&reader->row) &&
+		   memcmp(DatumGetUUIDP(reader->row.values[message_col_receipt]), receipt, UUID_LEN) == 0 && find_queue(reader);
 }
 
 bool
@@ -168,20 +156,16 @@ receipt_lock(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t
 		receipt_reader_refresh(reader);
 		if (!receipt_find(reader, message_id, receipt))
 			return false;
-		if (!message_lock(&reader->messages, &reader->row, reader->snapshot, reader->queue.queue_id,
-						  !reader->for_worker))
-		{
-			/* at the first try, it may just have been changed */
-			reader->met_lock = reader->for_worker && tries > 0;
-			if (reader->met_lock)
-				return false;
-			continue;
-		}
-		/* the receipt may have expired during the wait, in which case we hold the lock for nothing */
-		if (is_valid(reader, receipt))
+
+		/* after the lease, the holder is probably the next consumer, which may in turn wait for our writes */
+		const bool may_wait = !reader->for_worker && message_is_leased(&reader->row, GetCurrentTimestamp());
+
+		if (message_lock(&reader->messages, &reader->row, reader->snapshot, reader->queue.queue_id, may_wait))
 			return true;
-		message_leave(&reader->messages, &reader->row, reader->queue.queue_id);
-		return false;
+		/* at the first try, it may just have been changed */
+		reader->met_lock = !may_wait && tries > 0;
+		if (reader->met_lock)
+			return false;
 	}
 }
 

@@ -23,12 +23,6 @@ bool receipt_is_of(const pg_uuid_t *receipt, int pid);
 /* Remember where a row that was just delivered is, which spares this session's verdict the index. Never raises. */
 void receipt_note_place(TupleTableSlot *delivered);
 
-/*
- * Set during the call of a handler, which has locked its jobs and will complete them even if their leases end. Until
- * then, the function's own steps and verdicts must count too.
- */
-extern bool own_receipts_outlast_leases;
-
 /* Looks up messages by receipt, one after another. */
 struct ReceiptReader
 {
@@ -36,15 +30,22 @@ struct ReceiptReader
 	Snapshot snapshot;
 	IndexScan scan;
 	const pg_uuid_t *tenant;
-	bool for_worker; /* it waits for no row, and accepts an expired receipt that the row still has */
+	bool for_worker; /* it waits for no row */
 	bool met_lock;	 /* that is why the last receipt_lock has failed */
 	bool has_queue;
 	QueueRow queue; /* the message's queue, cached for the next lookup */
 	MessageRow row; /* valid until the next lookup */
 };
 
-/* Could this transaction still end the row's delivery with its receipt? */
-bool receipt_is_alive(const MessageRow *row, TupleTableSlot *slot, TimestampTz now, bool for_worker = false);
+/* Has the row a receipt that counts? One whose lease has ended does, until the next delivery. Never raises. */
+inline bool
+message_has_receipt(const MessageRow *row)
+{
+	return !row->nulls[message_col_receipt] && row->tag.phase != DeliveryPhase::given_back;
+}
+
+/* QN001. */
+[[noreturn]] void raise_receipt_lost(const pg_uuid_t *message_id);
 
 /* All of these raise. They read the latest row version at any isolation level. */
 void receipt_reader_open(ReceiptReader *reader, bool for_worker = false, const pg_uuid_t *tenant = setting_tenant());
@@ -56,7 +57,7 @@ void receipt_reader_refresh(ReceiptReader *reader);
 /* Is the receipt valid in the reader's snapshot, and for this tenant? If so, sets reader->row and reader->queue. */
 bool receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt);
 
-/* The same with a new snapshot, and lock the row, waiting if necessary. */
+/* The same with a new snapshot, and lock the row. Waits for it only if the lease has not ended. */
 bool receipt_lock(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt);
 
 } // namespace queen
