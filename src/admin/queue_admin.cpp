@@ -213,7 +213,7 @@ queen_list_options(PG_FUNCTION_ARGS)
 		queue_options_add_defaults(&row, group.library_defaults);
 	}
 
-	const QueueRow untouched = {.kind = row.kind};
+	const QueueRow untouched = {.kind = row.kind, .options = {.of_work_queue = row.kind == QueueKind::work}};
 	Jsonb *server = DatumGetJsonbP(queue_options_jsonb(&untouched));
 	Jsonb *library =
 		library_defaults_print(PG_ARGISNULL(1) ? queue_extra(&row, library_extra) : group.library_defaults);
@@ -230,9 +230,11 @@ queen_list_options(PG_FUNCTION_ARGS)
 		};
 		const char *source = declaration_source(&row, option);
 
-		/* a library's delay may have been adjusted to the other end of the range */
+		/* a default may have been adjusted to another option */
 		if (source == nullptr)
-			source = comes_from(library) || !comes_from(server) ? "library" : "server";
+			source = jsonb_member(library, option) != nullptr && (comes_from(library) || !comes_from(server))
+						 ? "library"
+						 : "server";
 		put_row(fcinfo, {option, cell(value), source, cell(jsonb_member(declared, option)),
 						 cell(jsonb_member(library, option)), cell(jsonb_member(server, option))});
 	});

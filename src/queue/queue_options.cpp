@@ -420,7 +420,7 @@ queue_options_read(QueueRow *row)
 {
 	Jsonb *more = more_options(row);
 
-	row->options = {};
+	row->options = {.of_work_queue = row->kind == QueueKind::work};
 	for (const Option &option : all_options)
 	{
 		const int column = queue_col_first_option + option.storage;
@@ -437,28 +437,33 @@ queue_options_read(QueueRow *row)
 void
 queue_options_add_defaults(QueueRow *row, Jsonb *defaults)
 {
-	if (defaults == nullptr)
-		return;
-
 	constexpr const Option &delay = option_named("retry_delay");
 	constexpr const Option &base = option_named("retry_delay_base");
 	constexpr const Option &max = option_named("retry_delay_max");
 	constexpr const Option &jitter = option_named("retry_jitter");
 	QueueOptions *options = &row->options;
-	Jsonb *more = more_options(row);
-	const bool has_base = is_set(row, more, base);
-	const bool has_max = is_set(row, more, max);
-	/* a fixed delay would put a range that somebody has chosen out of use, and jitter would shorten a chosen delay */
-	const Option *unfit = options->retry_delay != retry_exponential ? &jitter : has_base || has_max ? &delay : nullptr;
+	/* a user's choice prevails over a library's default, and that over the server's */
+	const auto rank = [&](const Option &option) {
+		return is_set(row, more_options(row), option) ? 2 : jsonb_member(defaults, option.name) != nullptr ? 1 : 0;
+	};
 
-	for (const Option &option : all_options)
-		if (int64 value; concerns_retries(option) && &option != unfit && read_member(defaults, option, &value) &&
-						 !is_set(row, more, option))
-			option.set(options, value);
-	if (!has_base)
-		options->retry_delay_base = Min(options->retry_delay_base, options->retry_delay_max);
-	else if (!has_max)
-		options->retry_delay_max = Max(options->retry_delay_base, options->retry_delay_max);
+	if (defaults != nullptr)
+	{
+		/* a fixed delay would put a range that somebody has chosen out of use */
+		const bool has_range = rank(base) == 2 || rank(max) == 2;
+
+		for (const Option &option : all_options)
+			if (int64 value; concerns_retries(option) && !(has_range && &option == &delay) &&
+							 read_member(defaults, option, &value) && rank(option) < 2)
+				option.set(options, value);
+	}
+	/* jitter would shorten a delay that somebody has chosen */
+	if (options->retry_delay != retry_exponential && rank(jitter) < rank(delay))
+		options->retry_jitter = 0;
+	if (options->retry_delay_base > options->retry_delay_max && rank(base) < rank(max))
+		options->retry_delay_base = options->retry_delay_max;
+	else if (options->retry_delay_base > options->retry_delay_max && rank(max) < rank(base))
+		options->retry_delay_max = options->retry_delay_base;
 }
 
 Jsonb *

@@ -76,6 +76,7 @@ using expiry_end = OnExpiry;
 /* The options in force, in the order of the reference. */
 struct QueueOptions
 {
+	bool of_work_queue = false; /* some defaults depend on it */
 #define OPTION(name, kind, type, initial, ...) option_type::type name = initial;
 #include "queue/queue_options.inc"
 #undef OPTION
