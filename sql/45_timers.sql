@@ -21,7 +21,7 @@ COMMENT ON FUNCTION queen.schedule_bytes(text, text, bytea, timestamptz, interva
 CREATE FUNCTION queen.cancel(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel';
 COMMENT ON FUNCTION queen.cancel(text, text) IS
-'Cancels a timer, as part of your transaction. Returns "cancelled", too_late if the timer is firing, or "absent". An absent timer may have fired already. A WARNING tells you if the key is an existing job''s id, or names a cron rule.';
+'Cancels a timer, as part of your transaction. Returns "cancelled", too_late if the timer is firing, or "absent". An absent timer may have fired already. If no timer has the key, but it is an existing job''s id or names a cron rule, the call raises 42809.';
 
 CREATE FUNCTION queen.cancel_prefix(queue text, prefix text)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_prefix';
@@ -60,7 +60,7 @@ RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_
 COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text, jsonb, text, jsonb, bytea) IS
 'Creates or replaces a cron rule, and returns when it is next due. The verdict is "scheduled" for a new rule and "rescheduled" for an existing one, or too_late if that one is firing, in which case try again. If "cron" and "timezone" are unchanged, the rule keeps its next time, and remembers its previous job.
 
-A missing queue becomes a log, with a WARNING, unless you pass "key" or an option, which are for work queues (42809). "payload" sends bytes instead of "message". "misfire" says what follows an outage: "once" or "skip". An invalid value there or in "timezone", or a schedule that is invalid or never matches, raises 22023.
+"key" and the options are for work queues (42809), and create a missing one at once. "payload" sends bytes instead of "message". "misfire" says what follows an outage: "once" or "skip". An invalid value there or in "timezone", or a schedule that is invalid or never matches, raises 22023.
 
 The options replace those of an existing rule:
 

@@ -29,7 +29,7 @@ COMMENT ON FUNCTION queen.list_cron_runs(text, text, integer, jsonb) IS
 - completed, dead, expired, discarded (by its framework, after an error), cancelled or replaced: how it has ended. started_at and "duration" are those of its last attempt, and "error" is that of its dead letter.
 - sent: the message went to a log, or its job was purged.
 - skipped: skip_while or dedup_key prevented so many runs in a row, from due_at to finished_at.
-- missed: it was dropped because of misfire or queen.overdue_limit.
+- missed: so many runs from due_at on sent nothing, because timers fired late. "skipped" counts up to 1,000 of them. Unless misfire or queen.overdue_limit dropped it, the run above stands for them.
 - paused: the rule was paused then.';
 
 CREATE FUNCTION queen.pause_cron(queue text, timer_key text, options jsonb DEFAULT NULL)

@@ -118,9 +118,9 @@ COMMENT ON FUNCTION queen.step_key(uuid, text, jsonb) IS
 CREATE FUNCTION queen.signal_job(queue text, message_id uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_job';
 COMMENT ON FUNCTION queen.signal_job(text, uuid, text, jsonb, jsonb) IS
-'Writes a job''s step in your transaction, and wakes the job if it waits for it. The signal is kept if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), "finished" or "absent". Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.
+'Writes a job''s step in your transaction, and wakes the job if it waits for it. The signal is kept if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), or "finished" if keep_finished has kept the job. Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.
 
-If the job waits for the name again, that wait gets the signal. The option "keep" stores a late signal for such a wait, and returns "kept".';
+If there is no such job, the call raises 42704; with the option missing_ok, it returns "absent". If the job waits for the name again, that wait gets the signal. The option "keep" stores a late signal for such a wait, and returns "kept".';
 
 CREATE FUNCTION queen.signal_by_key(queue text, dedup_key text, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_by_key';
@@ -140,7 +140,7 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATH
 COMMENT ON FUNCTION queen.list_steps(text, uuid, jsonb) IS
 'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children", "needs" or "failure", and its state is an outcome of queen.await_step. A second wait or failure has a name such as "approval#2". For children and needs, "total", "ended" and "completed" count the step''s jobs. Steps last as long as their job.
 
-The option "step" selects one step and its jobs. "only" selects "steps", "jobs", "unfinished" jobs, "dead" jobs or "dependents". max_rows (1,000 by default) and "after" work as in queen.list_jobs.';
+The option "step" selects one step and its jobs. "only" selects "steps", "jobs", "unfinished" jobs, "dead" jobs or "dependents". max_rows and "after" work as in queen.list_jobs.';
 
 CREATE PROCEDURE queen.wait_job(queue text, message_id uuid, timeout interval DEFAULT '30 seconds', options jsonb DEFAULT NULL,
 	INOUT state text DEFAULT NULL, INOUT result jsonb DEFAULT NULL, INOUT last_error text DEFAULT NULL)

@@ -80,7 +80,7 @@ read_options(StepList *list)
 	json_object_read(json_field_jsonb(list->fcinfo->args[2]), "options", steps_option_fields, options->args, "option");
 	if (has_argument(options, steps_opt_step))
 		list->step = name_to_cstring(name_argument(options, steps_opt_step, "step"));
-	list->rows_left = json_option_count(options->args[steps_opt_max_rows], "max_rows", PG_INT32_MAX, 1000);
+	list->rows_left = json_option_count(options->args[steps_opt_max_rows], "max_rows", PG_INT32_MAX, PG_INT32_MAX);
 	(void) position_argument(options, steps_opt_after, 'f', list->after, &list->after_step);
 	list->only = only_all;
 	if (!has_argument(options, steps_opt_only))

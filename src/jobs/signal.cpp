@@ -31,17 +31,19 @@ struct Signal
 	const char *step;
 	Datum result;
 	bool is_kept;
+	bool missing_ok;
 };
 
 Signal
 signal_arguments(FunctionCallInfo fcinfo)
 {
-	constexpr JsonField fields[] = {{"keep", BOOLOID}};
+	constexpr JsonField fields[] = {{"keep", BOOLOID}, {"missing_ok", BOOLOID}};
 	Signal signal = {name_to_cstring(name_argument(fcinfo, 2, "step")), PG_ARGISNULL(3) ? 0 : PG_GETARG_DATUM(3)};
-	NullableDatum keep;
+	NullableDatum options[std::size(fields)];
 
-	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", fields, &keep, "option");
-	signal.is_kept = json_option_flag(keep);
+	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", fields, options, "option");
+	signal.is_kept = json_option_flag(options[0]);
+	signal.missing_ok = json_option_flag(options[1]);
 	step_check_result(signal.result);
 	return signal;
 }
@@ -90,7 +92,7 @@ notice_other_wait(const JobRef &job, const char *awaited, const char *sent)
 }
 
 /* Closes the reader. */
-Datum
+Steered
 send_signal(JobReader *reader, const core::Uuid &id, const Signal &signal)
 {
 	const char *awaited = nullptr;
@@ -105,7 +107,7 @@ send_signal(JobReader *reader, const core::Uuid &id, const Signal &signal)
 
 	job_reader_close(reader);
 	if (verdict != Steered::too_late)
-		return steered_datum(verdict);
+		return verdict;
 	if (!reader->has_queue)
 		raise_unknown_queue(reader->name);
 
@@ -115,7 +117,20 @@ send_signal(JobReader *reader, const core::Uuid &id, const Signal &signal)
 		verdict = write_signal(job, signal, round);
 	if (verdict == Steered::signalled && awaited != nullptr)
 		notice_other_wait(job, awaited, signal.step);
-	return steered_datum(verdict == Steered::absent ? Steered::too_late : verdict);
+	return verdict == Steered::absent ? Steered::too_late : verdict;
+}
+
+/* A sender that is early, or has the wrong job, must not take its signal for delivered. */
+Datum
+signal_answer(Steered verdict, const Signal &signal, Name queue, const char *job)
+{
+	if (verdict == Steered::absent && !signal.missing_ok)
+		ereport(
+			ERROR,
+			(errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" has no job %s", name_to_cstring(queue), job),
+			 errdetail("The job has not been enqueued yet, or it has ended."),
+			 errhint("Send the signal again later. To drop it instead, pass options => '{\"missing_ok\": true}'.")));
+	return steered_datum(verdict);
 }
 
 /* A webhook may overtake the commit of its order, so wait for a transaction that is adding the key. */
@@ -171,7 +186,7 @@ queen_signal_job(PG_FUNCTION_ARGS)
 	JobReader reader;
 
 	job_reader_open(&reader, queue, RowExclusiveLock);
-	return send_signal(&reader, id, signal);
+	return signal_answer(send_signal(&reader, id, signal), signal, queue, uuid_text(id));
 }
 
 /* queen.signal_by_key(queue, dedup_key, step, result, options) returns text */
@@ -183,17 +198,19 @@ queen_signal_by_key(PG_FUNCTION_ARGS)
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	const Name dedup_key = name_argument(fcinfo, 1, "dedup_key");
 	const Signal signal = signal_arguments(fcinfo);
+	Steered verdict = Steered::absent;
 	JobReader reader;
 	core::Uuid id;
 
 	job_reader_open(&reader, queue, RowExclusiveLock);
-	if (!find_key_holder(&reader, dedup_key, &id))
+	if (find_key_holder(&reader, dedup_key, &id))
 	{
-		job_reader_close(&reader);
-		return steered_datum(Steered::absent);
+		job_reader_refresh(&reader);
+		verdict = send_signal(&reader, id, signal);
 	}
-	job_reader_refresh(&reader);
-	return send_signal(&reader, id, signal);
+	else
+		job_reader_close(&reader);
+	return signal_answer(verdict, signal, queue, psprintf("with dedup_key \"%s\"", name_to_cstring(dedup_key)));
 }
 
 } // namespace queen

@@ -178,10 +178,9 @@ cron_run_add(const TimerName &rule, CronRun run)
 	if (last.outcome >= RunOutcome::skipped)
 		close_run(&scan, rule, last);
 	run.serial = last.serial + 1;
-	run.skipped = run.outcome == RunOutcome::skipped;
 	run.is_open = run.outcome >= RunOutcome::dead;
 	if (run.outcome != RunOutcome::sent)
-		run.finished_at = run.skipped > 0 ? run.due_at : GetCurrentTimestamp();
+		run.finished_at = run.outcome == RunOutcome::skipped ? run.due_at : GetCurrentTimestamp();
 	write_run(&scan, rule, run, true);
 	if (run.serial > kept_cron_runs &&
 		index_scan_first(&scan, {rule.tenant, rule.queue, rule.key, run.serial - kept_cron_runs}))

@@ -39,7 +39,7 @@ struct CronRun
 	TimestampTz started_at;	 /* of the last attempt; 0: none */
 	TimestampTz finished_at; /* of skipped runs, when the last was due; 0: not yet */
 	int32 attempts;
-	int64 skipped; /* runs in a row, which share one row */
+	int64 skipped; /* skipped or missed runs in a row, which share one row */
 	int64 serial;
 	bool is_open; /* no later run has made up for it */
 };
@@ -47,7 +47,7 @@ struct CronRun
 /* The time from a job's run to its rule's next, or 0. headers may be null. */
 int64 cron_period_of(Jsonb *headers);
 
-/* The caller has locked the rule. Only the first three members of the run count. */
+/* The caller has locked the rule. Only the first three members of the run count, and skipped. */
 void cron_run_add(const TimerName &rule, CronRun run);
 void cron_runs_delete(const TimerName &rule);
 

@@ -261,21 +261,6 @@ schedule_rule(CronRows *pair, RuleRow *row, const Recurrence *recurrence, Timest
 	}
 }
 
-/* Its first message would create the queue as a log, and every enqueue would fail from then on. */
-void
-warn_of_future_log(const TimerName *name, const RuleRow *row)
-{
-	QueueRow queue;
-
-	if (is_default_partition(stored_name(row->values[rule_col_partition])) &&
-		!queue_find(name->tenant, name->queue, &queue) && setting_auto_create)
-		ereport(WARNING, (errcode(ERRCODE_WARNING),
-						  errmsg("queue \"%s\" does not exist, and the cron rule would create it as a log queue",
-								 name_to_cstring(name->queue)),
-						  errhint("If it is for jobs, call queen.declare_queue(%s, 'work') before the rule is due.",
-								  quote_literal_cstr(name_to_cstring(name->queue)))));
-}
-
 /* Returns the verdict. Unlike a declaration, this waits for a fire. */
 const char *
 set_paused(FunctionCallInfo fcinfo, bool paused)
@@ -361,7 +346,6 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 				 errdetail("Time zone %s has no such time within 50 years.", pg_get_timezone_name(recurrence.zone)),
 				 errhint("queen.schedule() delivers a message once.")));
 	check_size(&row, first);
-	warn_of_future_log(&name, &row);
 	reserve_queue(name.tenant, name.queue, QueueKind::log);
 	pair_open(&pair, &name);
 	verdict = schedule_rule(&pair, &row, &recurrence, first, &next);

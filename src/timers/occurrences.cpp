@@ -25,6 +25,9 @@ namespace
 /* An occurrence counts as missed after a minute, the resolution of cron. */
 constexpr int64 missed_after = USECS_PER_MINUTE;
 
+/* Counting stops here, since an outage of a day passes 86,400 runs of a rule for every second. */
+constexpr int64 max_passed = 1000;
+
 /* In UTC, whatever the server's time zone. */
 const char *
 json_time(TimestampTz at)
@@ -120,6 +123,10 @@ open_rule(Occurrence *occurrence, const TimerName *timer, TimestampTz at, RowWai
 	/* after now, so that one message stands for all missed ones; after this one, in case the clock was set back */
 	if (!recurrence_next(&recurrence, Max(GetCurrentTimestamp(), at), &occurrence->next))
 		occurrence->next = DT_NOEND;
+	for (occurrence->passed = 0;
+		 occurrence->passed < max_passed && recurrence_next(&recurrence, at, &at) && at < occurrence->next;)
+		if (occurrence->passed++ == 0)
+			occurrence->first_passed = at;
 	return RuleState::ready;
 }
 
@@ -218,8 +225,18 @@ occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence
 				 const core::Uuid &id, int32 ahead)
 {
 	RuleRow *rule = &occurrence->rule;
+	CronRun run = {occurrence->at, outcome, id};
 
-	cron_run_add(rule_name_of(rule), {occurrence->at, outcome, id});
+	if (outcome == RunOutcome::missed)
+		run.skipped = Min(1 + occurrence->passed, max_passed);
+	else if (outcome == RunOutcome::skipped)
+		run.skipped = 1;
+	else if (occurrence->passed > 0)
+		/* these go first, because the run that follows makes up for them */
+		cron_run_add(
+			rule_name_of(rule),
+			{.due_at = occurrence->first_passed, .outcome = RunOutcome::missed, .skipped = occurrence->passed});
+	cron_run_add(rule_name_of(rule), run);
 	if (occurrence->next != DT_NOEND)
 	{
 		TimerRow row;

@@ -18,6 +18,8 @@ struct Occurrence
 	RuleRow rule;
 	TimestampTz at;
 	TimestampTz next; /* DT_NOEND if there is none */
+	int64 passed;	  /* further ones that are due as well, and send no message of their own */
+	TimestampTz first_passed;
 };
 
 enum class RuleState

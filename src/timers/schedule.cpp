@@ -178,20 +178,21 @@ names_job(const TimerTable *timers, const TimerName *name)
 	return found;
 }
 
-/* The answer "absent" suggests that nothing will be delivered. */
+/* The answer "absent" would suggest that nothing will be delivered. */
 void
-warn_unless_gone(const TimerTable *timers, const TimerName *name)
+refuse_unless_gone(const TimerTable *timers, const TimerName *name)
 {
 	const char *key = name_to_cstring(name->key);
 
 	if (names_job(timers, name))
-		ereport(WARNING, (errmsg("job was not cancelled, because no timer has its id as key"),
-						  errdetail("Job %s is still in queue \"%s\".", key, name_to_cstring(name->queue)),
-						  errhint("Cancel it with queen.cancel_job().")));
-	else if (index_count_rows(timers->table, timers->by_key, {name->tenant, name->queue, occurrence_name(name).key}) >
-			 0)
-		ereport(WARNING, (errmsg("cron rule \"%s\" was not cancelled", key),
-						  errhint("Cancel it with queen.unschedule_cron().")));
+		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+						errmsg("\"%s\" is the id of a job of queue \"%s\", not the key of a timer", key,
+							   name_to_cstring(name->queue)),
+						errhint("Cancel it with queen.cancel_job().")));
+	if (index_count_rows(timers->table, timers->by_key, {name->tenant, name->queue, occurrence_name(name).key}) > 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("\"%s\" is the key of a cron rule, not of a timer", key),
+				 errhint("Cancel it with queen.unschedule_cron().")));
 }
 
 } // namespace
@@ -259,7 +260,7 @@ queen_cancel(PG_FUNCTION_ARGS)
 	if (lock == TimerLock::locked)
 		cancel(&timers, &row);
 	else if (lock == TimerLock::absent)
-		warn_unless_gone(&timers, &name);
+		refuse_unless_gone(&timers, &name);
 	timer_table_close(&timers);
 	return timer_cancel_verdict(lock);
 }
