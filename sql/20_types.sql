@@ -1,4 +1,10 @@
--- Composite types that functions return. Their column order is part of the interface.
+-- What signatures are made of: the default of filters, and the composite types that functions return, whose column order is part of the interface.
+
+-- The planner does not fold a stable function, so the callee can tell this from a null that was passed: see src/server/calls/call_site.h.
+CREATE FUNCTION queen.optional(value anycompatible)
+RETURNS anycompatible LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_optional';
+COMMENT ON FUNCTION queen.optional(anycompatible) IS
+'Returns its argument. Calls that change or grant something refuse a null filter (22004). Written as key => queen.optional($1), a null counts as omitted instead.';
 
 CREATE TYPE queen.message AS (
 	queue           text,

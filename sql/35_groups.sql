@@ -10,21 +10,21 @@ With "expires" (1 minute to 10 years), the group is unsubscribed after being idl
 CREATE FUNCTION queen.unsubscribe(queue text, consumer_group text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_unsubscribe';
 COMMENT ON FUNCTION queen.unsubscribe(text, text) IS
-'Deletes a consumer group with its positions and leases, or returns false if there is none. A null queue means all queues of the tenant.';
+'Deletes a consumer group with its positions and leases, or returns false if there is none. With queen.optional(NULL) as the queue, it does so in all queues of the tenant.';
 
-CREATE FUNCTION queen.seek(queue text, consumer_group text, msg_offset bigint, partition text DEFAULT NULL)
+CREATE FUNCTION queen.seek(queue text, consumer_group text, msg_offset bigint, partition text DEFAULT queen.optional(NULL::text))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek';
 COMMENT ON FUNCTION queen.seek(text, text, bigint, text) IS
 'Makes msg_offset a group''s next message, and returns the number of partitions. An offset outside the retained messages means the nearer end. Without "partition", it moves the group in every partition, and warns if that skips messages. A negative offset raises 22023. Attempts are reset, and retry delays and leases end.
 
 It warns if retention has deleted part of the replay. Waits for a transaction that retries dead letters of the queue.';
 
-CREATE FUNCTION queen.seek_to_time(queue text, consumer_group text, at timestamptz, partition text DEFAULT NULL)
+CREATE FUNCTION queen.seek_to_time(queue text, consumer_group text, at timestamptz, partition text DEFAULT queen.optional(NULL::text))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek_to_time';
 COMMENT ON FUNCTION queen.seek_to_time(text, text, timestamptz, text) IS
 'Like queen.seek, but moves to the first messages pushed at or after the given time, or else to the end. Messages of one commit have the same time.';
 
-CREATE FUNCTION queen.seek_to_end(queue text, consumer_group text, partition text DEFAULT NULL)
+CREATE FUNCTION queen.seek_to_end(queue text, consumer_group text, partition text DEFAULT queen.optional(NULL::text))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek_to_end';
 COMMENT ON FUNCTION queen.seek_to_end(text, text, text) IS
 'Like queen.seek, but moves to the end.';
@@ -34,12 +34,12 @@ RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'q
 COMMENT ON FUNCTION queen.deleted_until(text, text, jsonb) IS
 'Returns when the newest message that retention has deleted from a log or partition was pushed, or null. A replay from any later time is complete.';
 
-CREATE FUNCTION queen.pause(queue text, consumer_group text DEFAULT NULL)
+CREATE FUNCTION queen.pause(queue text, consumer_group text DEFAULT queen.optional(NULL::text))
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_pause';
 COMMENT ON FUNCTION queen.pause(text, text) IS
 'Stops deliveries to a group, or from the whole queue; the two are paused independently. Pushes, acknowledgements and current leases continue. Returns false if it was already paused.';
 
-CREATE FUNCTION queen.resume(queue text, consumer_group text DEFAULT NULL)
+CREATE FUNCTION queen.resume(queue text, consumer_group text DEFAULT queen.optional(NULL::text))
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_resume';
 COMMENT ON FUNCTION queen.resume(text, text) IS
 'Undoes the queen.pause that had the same arguments, or returns false if there was none.';

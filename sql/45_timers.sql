@@ -36,7 +36,7 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHN
 COMMENT ON FUNCTION queen.peek_timer(text, text) IS
 'Returns a pending timer with its message. "attempts", last_error and retry_at describe its failures to fire.';
 
-CREATE FUNCTION queen.list_timers(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
+CREATE FUNCTION queen.list_timers(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT NULL,
 	OUT timer_key text, OUT partition text, OUT deliver_at timestamptz, OUT retry_at timestamptz, OUT message_id uuid,
 	OUT attempts integer, OUT last_error text, OUT created_at timestamptz, OUT updated_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_timers';
@@ -73,7 +73,7 @@ RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_un
 COMMENT ON FUNCTION queen.unschedule_cron(text, text) IS
 'Deletes a cron rule. Returns "cancelled", "absent" if there is no such rule, or too_late if it is firing, in which case try again.';
 
-CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
+CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT NULL,
 	OUT timer_key text, OUT cron text, OUT timezone text, OUT misfire text, OUT partition text, OUT next_at timestamptz, OUT last_at timestamptz,
 	OUT message_id uuid, OUT retry_at timestamptz, OUT attempts integer, OUT last_error text, OUT created_at timestamptz, OUT updated_at timestamptz,
 	OUT message jsonb, OUT headers jsonb, OUT payload bytea, OUT options jsonb, OUT last_message_id uuid, OUT skipped bigint,

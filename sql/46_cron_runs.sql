@@ -18,7 +18,7 @@ CREATE TABLE queen.cron_runs (
 CREATE INDEX cron_runs_open_idx ON queen.cron_runs (tenant, queue, timer_key) WHERE is_open IS NOT NULL;
 SELECT pg_catalog.pg_extension_config_dump('queen.cron_runs', '');
 
-CREATE FUNCTION queen.list_cron_runs(queue text, timer_key text, max_rows integer DEFAULT 50, options jsonb DEFAULT NULL,
+CREATE FUNCTION queen.list_cron_runs(queue text, timer_key text, max_rows integer DEFAULT NULL, options jsonb DEFAULT NULL,
 	OUT due_at timestamptz, OUT outcome text, OUT message_id uuid, OUT started_at timestamptz, OUT finished_at timestamptz,
 	OUT duration interval, OUT attempts integer, OUT skipped bigint, OUT error text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 50 AS 'MODULE_PATHNAME', 'queen_list_cron_runs';

@@ -62,7 +62,7 @@ COMMENT ON FUNCTION queen.get_job(text, uuid) IS
 CREATE FUNCTION queen.list_jobs(queue text, state text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL,
 	headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL, error text DEFAULT NULL, priority text DEFAULT NULL,
 	message_ids uuid[] DEFAULT NULL, dedup_key text DEFAULT NULL, order_by text DEFAULT 'newest', after text DEFAULT NULL,
-	max_rows integer DEFAULT 100, max_examined integer DEFAULT 2000000)
+	max_rows integer DEFAULT NULL, max_examined integer DEFAULT NULL)
 RETURNS SETOF queen.job LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_jobs';
 COMMENT ON FUNCTION queen.list_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text, uuid[], text, text, text, integer, integer) IS
 'Lists the jobs that match all given filters. Ready jobs come first, roughly in delivery order: by priority, then oldest first. Running, retrying and scheduled jobs follow, earliest first, and then ended jobs, state by state. An ended job keeps its old position until cleanup.
@@ -91,7 +91,7 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 9 AS 'MODULE_PATHN
 COMMENT ON FUNCTION queen.count_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text) IS
 'Counts the jobs that match the filters of queen.list_jobs, by reading them all in one snapshot. pg_stat_queen_queues has recent totals at no cost. Every requested state gets a row, but "waiting" only if it has jobs or is named. Without keep_finished, the finished states show null instead of 0.';
 
-CREATE FUNCTION queen.list_job_causes(queue text, state text DEFAULT 'retrying', type text DEFAULT NULL, max_rows integer DEFAULT 100,
+CREATE FUNCTION queen.list_job_causes(queue text, state text DEFAULT 'retrying', type text DEFAULT NULL, max_rows integer DEFAULT NULL,
 	options jsonb DEFAULT NULL,
 	OUT type text, OUT cause text, OUT count bigint, OUT first_failed_at timestamptz, OUT last_failed_at timestamptz, OUT next_run_at timestamptz,
 	OUT example_message_id uuid, OUT example_error text, OUT resume_after text)

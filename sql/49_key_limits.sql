@@ -27,7 +27,7 @@ A null value restores the queue''s option, and the JSON value ''null'' restores 
 
 A change waits for a transaction that changes the queue or any of its keys. Errors: 42704 for an unknown queue, 42809 for a log queue, 22023 for an invalid option, 55000 if queen is not preloaded.';
 
-CREATE FUNCTION queen.list_key_limits(queue text, key text DEFAULT NULL, after text DEFAULT NULL, max_rows integer DEFAULT 100,
+CREATE FUNCTION queen.list_key_limits(queue text, key text DEFAULT NULL, after text DEFAULT NULL, max_rows integer DEFAULT NULL,
 	OUT key text, OUT options jsonb, OUT changed_at timestamptz, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_key_limits';
 COMMENT ON FUNCTION queen.list_key_limits(text, text, text, integer) IS

@@ -12,14 +12,16 @@ COMMENT ON FUNCTION queen.cancel_job(text, uuid, boolean) IS
 
 "force" revokes the lease at once, unless an open transaction holds the job or its dedup_key. The call never waits for a worker, but waits up to queen.flush_timeout (QN002) for a transaction that is adding, firing, dead-lettering or cancelling the job. An unknown queue raises 42704, and a log queue 42809.';
 
-CREATE FUNCTION queen.cancel_jobs(queue text, state text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL,
-	headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL, error text DEFAULT NULL, priority text DEFAULT NULL,
+CREATE FUNCTION queen.cancel_jobs(queue text, state text DEFAULT queen.optional(NULL::text), key text DEFAULT queen.optional(NULL::text),
+	containing jsonb DEFAULT queen.optional(NULL::jsonb),
+	headers jsonb DEFAULT queen.optional(NULL::jsonb), matching jsonpath DEFAULT queen.optional(NULL::jsonpath), vars jsonb DEFAULT NULL,
+	error text DEFAULT queen.optional(NULL::text), priority text DEFAULT queen.optional(NULL::text),
 	force boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_jobs';
 COMMENT ON FUNCTION queen.cancel_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text, boolean) IS
-'Calls queen.cancel_job for the jobs that match the filters, and returns their number. Without "state", it covers all unfinished and dead jobs, including timers and the next run of each cron rule. The number includes jobs that workers take during the call and may still complete, so pause a busy queue first. To empty a large queue, queen.purge_queue is much faster. At least one filter is required, and a null parameter counts as omitted.';
+'Calls queen.cancel_job for the jobs that match the filters, and returns their number. Without "state", it covers all unfinished and dead jobs, including timers and the next run of each cron rule. The number includes jobs that workers take during the call and may still complete, so pause a busy queue first. To empty a large queue, queen.purge_queue is much faster. At least one filter is required.';
 
-CREATE FUNCTION queen.run_job(queue text, message_id uuid, delay interval DEFAULT NULL, message jsonb DEFAULT NULL,
+CREATE FUNCTION queen.run_job(queue text, message_id uuid, delay interval DEFAULT queen.optional(NULL::interval), message jsonb DEFAULT NULL,
 	payload bytea DEFAULT NULL, headers jsonb DEFAULT NULL, priority text DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_run_job';
 COMMENT ON FUNCTION queen.run_job(text, uuid, interval, jsonb, bytea, jsonb, text) IS

@@ -1,7 +1,7 @@
 -- Consuming from log queues.
 
 CREATE FUNCTION queen.pop(queue text, consumer_group text DEFAULT 'default', max_messages integer DEFAULT 1,
-	partition text DEFAULT NULL, max_partitions integer DEFAULT 1, lease_time interval DEFAULT NULL,
+	partition text DEFAULT queen.optional(NULL::text), max_partitions integer DEFAULT 1, lease_time interval DEFAULT NULL,
 	auto_ack boolean DEFAULT false, wait interval DEFAULT '0', ack uuid[] DEFAULT NULL)
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_pop';
 COMMENT ON FUNCTION queen.pop(text, text, integer, text, integer, interval, boolean, interval, uuid[]) IS
@@ -32,7 +32,7 @@ COMMENT ON TYPE queen.message_batch IS
 'The messages of one lease, as arrays of the columns of queen.message. Element i has the offset first_offset + i - 1. An array that would hold only nulls is null.';
 
 CREATE FUNCTION queen.pop_many(queue text, consumer_group text DEFAULT 'default', max_messages integer DEFAULT 1000,
-	partition text DEFAULT NULL, max_partitions integer DEFAULT 1, lease_time interval DEFAULT NULL,
+	partition text DEFAULT queen.optional(NULL::text), max_partitions integer DEFAULT 1, lease_time interval DEFAULT NULL,
 	auto_ack boolean DEFAULT false, wait interval DEFAULT '0', ack uuid[] DEFAULT NULL)
 RETURNS SETOF queen.message_batch LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_pop_many';
 COMMENT ON FUNCTION queen.pop_many(text, text, integer, text, integer, interval, boolean, interval, uuid[]) IS

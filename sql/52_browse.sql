@@ -1,9 +1,9 @@
 -- Looking at logs.
 
-CREATE FUNCTION queen.list_messages(queue text, max_rows integer DEFAULT 100, partition text DEFAULT NULL,
+CREATE FUNCTION queen.list_messages(queue text, max_rows integer DEFAULT NULL, partition text DEFAULT NULL,
 	since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
 	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
-	order_by text DEFAULT 'newest', after text DEFAULT NULL, max_examined integer DEFAULT 2000000,
+	order_by text DEFAULT 'newest', after text DEFAULT NULL, max_examined integer DEFAULT NULL,
 	OUT partition text, OUT msg_offset bigint, OUT message_id uuid, OUT message jsonb, OUT payload bytea, OUT headers jsonb,
 	OUT enqueued_at timestamptz, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_messages';
@@ -27,7 +27,7 @@ Without "after", the session remembers a position for each set of criteria, even
 
 A WARNING and "missed" report that messages may have been missed: through retention, a purge, commits lost in a failover, a restore, damage, or rows erased or moved during a long absence.';
 
-CREATE FUNCTION queen.list_partitions(queue text, max_rows integer DEFAULT 100, prefix text DEFAULT NULL,
+CREATE FUNCTION queen.list_partitions(queue text, max_rows integer DEFAULT NULL, prefix text DEFAULT NULL,
 	consumer_group text DEFAULT NULL, after text DEFAULT NULL,
 	OUT partition text, OUT first_offset bigint, OUT end_offset bigint, OUT messages bigint, OUT newest_at timestamptz,
 	OUT committed bigint, OUT lag bigint, OUT oldest_at timestamptz, OUT state text, OUT resume_after text)

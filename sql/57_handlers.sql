@@ -40,7 +40,8 @@ RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen
 COMMENT ON FUNCTION queen.drop_handler(text, text, jsonb) IS
 'Removes a handler, and returns whether there was one. A running call finishes, and the function, messages and consumer group remain. Only the handler''s role or an admin of the queue may call it (42501).';
 
-CREATE PROCEDURE queen.run_handlers(queue text DEFAULT NULL, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL,
+CREATE PROCEDURE queen.run_handlers(queue text DEFAULT queen.optional(NULL::text), consumer_group text DEFAULT queen.optional(NULL::text),
+	options jsonb DEFAULT NULL,
 	INOUT handled bigint DEFAULT NULL, INOUT failed bigint DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_run_handlers';
 COMMENT ON PROCEDURE queen.run_handlers(text, text, jsonb, bigint, bigint) IS

@@ -1,7 +1,7 @@
 -- Ending a lease. All of them act in the caller's transaction and work in every isolation level: acknowledging in the
 -- transaction that did the work is exactly-once in effect.
 
-CREATE FUNCTION queen.ack(lease uuid, up_to bigint DEFAULT NULL)
+CREATE FUNCTION queen.ack(lease uuid, up_to bigint DEFAULT queen.optional(NULL::bigint))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_ack';
 COMMENT ON FUNCTION queen.ack(uuid, bigint) IS
 'Completes the messages of a lease and returns their number, or 0 if it is already completed. With up_to, only the messages up to that offset are completed, and the rest stay leased. Waits for any transaction that is using the lease, and raises QN001 if the lease is lost, or 22023 if the value is not a lease or up_to is beyond it.';
@@ -11,7 +11,7 @@ RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_
 COMMENT ON FUNCTION queen.ack_all(uuid[]) IS
 'Completes several leases, all or none, and returns the number of messages.';
 
-CREATE FUNCTION queen.nack(lease uuid, msg_offset bigint DEFAULT NULL, delay interval DEFAULT NULL, error text DEFAULT NULL,
+CREATE FUNCTION queen.nack(lease uuid, msg_offset bigint DEFAULT queen.optional(NULL::bigint), delay interval DEFAULT NULL, error text DEFAULT NULL,
 	dead boolean DEFAULT false)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_nack';
 COMMENT ON FUNCTION queen.nack(uuid, bigint, interval, text, boolean) IS

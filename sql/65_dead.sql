@@ -1,9 +1,10 @@
 -- Messages that were given up, and where a message is.
 
 CREATE FUNCTION queen.list_dead_causes(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
-	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
+	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL,
+	vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
-	after text DEFAULT NULL, max_rows integer DEFAULT 100, max_examined integer DEFAULT 2000000,
+	after text DEFAULT NULL, max_rows integer DEFAULT NULL, max_examined integer DEFAULT NULL,
 	OUT cause text, OUT count bigint, OUT first_dead_at timestamptz, OUT last_dead_at timestamptz,
 	OUT example_dead_id bigint, OUT example_message_id uuid, OUT example_error text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_dead_causes';
@@ -11,9 +12,10 @@ COMMENT ON FUNCTION queen.list_dead_causes(text, text, text, text, text, text, j
 'Groups the dead letters that match the filters of queen.search_dead by cause, most frequent first, with the latest as an example. Causes beyond max_rows share a row with a null "cause".';
 
 CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
-	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
+	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL,
+	vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
-	after text DEFAULT NULL, max_rows integer DEFAULT 100, max_examined integer DEFAULT 2000000, dead_ids bigint[] DEFAULT NULL,
+	after text DEFAULT NULL, max_rows integer DEFAULT NULL, max_examined integer DEFAULT NULL, dead_ids bigint[] DEFAULT NULL,
 	OUT dead_id bigint, OUT partition text, OUT consumer_group text, OUT msg_offset bigint, OUT message_id uuid,
 	OUT message jsonb, OUT payload bytea, OUT headers jsonb, OUT attempts integer, OUT error text,
 	OUT enqueued_at timestamptz, OUT dead_at timestamptz, OUT timer_key text, OUT priority text, OUT cause text, OUT resume_after text)
@@ -25,18 +27,25 @@ COMMENT ON FUNCTION queen.search_dead(text, text, text, text, text, text, jsonb,
 
 enqueued_at is when the message was sent. A timer''s dead letter has a timer_key, and no group or offset. A dead_id is assigned before the commit, so a lower one can appear later.';
 
-CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
-	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
-	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
-	max_rows integer DEFAULT NULL, to_group_only boolean DEFAULT true, delay interval DEFAULT NULL, dead_ids bigint[] DEFAULT NULL)
+CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT queen.optional(NULL::text), error text DEFAULT queen.optional(NULL::text),
+	consumer_group text DEFAULT queen.optional(NULL::text),
+	partition text DEFAULT queen.optional(NULL::text), key text DEFAULT queen.optional(NULL::text),
+	containing jsonb DEFAULT queen.optional(NULL::jsonb), headers jsonb DEFAULT queen.optional(NULL::jsonb),
+	matching jsonpath DEFAULT queen.optional(NULL::jsonpath), vars jsonb DEFAULT NULL,
+	since timestamptz DEFAULT queen.optional(NULL::timestamptz), before timestamptz DEFAULT queen.optional(NULL::timestamptz),
+	max_rows integer DEFAULT queen.optional(NULL::integer), to_group_only boolean DEFAULT true, delay interval DEFAULT queen.optional(NULL::interval),
+	dead_ids bigint[] DEFAULT queen.optional(NULL::bigint[]))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_dead';
 COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval, bigint[]) IS
 'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job, at once or after "delay" (up to a year). Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed. If that breaks their order, a WARNING names the replay that restores it.';
 
-CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
-	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
-	since timestamptz DEFAULT NULL, before timestamptz DEFAULT NULL,
-	max_rows integer DEFAULT NULL, dead_ids bigint[] DEFAULT NULL)
+CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT queen.optional(NULL::text), error text DEFAULT queen.optional(NULL::text),
+	consumer_group text DEFAULT queen.optional(NULL::text),
+	partition text DEFAULT queen.optional(NULL::text), key text DEFAULT queen.optional(NULL::text),
+	containing jsonb DEFAULT queen.optional(NULL::jsonb), headers jsonb DEFAULT queen.optional(NULL::jsonb),
+	matching jsonpath DEFAULT queen.optional(NULL::jsonpath), vars jsonb DEFAULT NULL,
+	since timestamptz DEFAULT queen.optional(NULL::timestamptz), before timestamptz DEFAULT queen.optional(NULL::timestamptz),
+	max_rows integer DEFAULT queen.optional(NULL::integer), dead_ids bigint[] DEFAULT queen.optional(NULL::bigint[]))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_delete_dead';
 COMMENT ON FUNCTION queen.delete_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, bigint[]) IS
 'Deletes the dead letters that match the filters of queen.search_dead, and returns their number.';
@@ -46,7 +55,7 @@ RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_ide
 COMMENT ON FUNCTION queen.idempotency_key(uuid, jsonb) IS
 'Returns the id under which a message was first sent, even after its dead letter was retried. Pass the columns of queen.pop, queen.dequeue or queen.search_dead. A new message with copied headers has its own key.';
 
-CREATE FUNCTION queen.skip(queue text, consumer_group text, partition text, msg_offset bigint DEFAULT NULL)
+CREATE FUNCTION queen.skip(queue text, consumer_group text, partition text, msg_offset bigint DEFAULT queen.optional(NULL::bigint))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_skip';
 COMMENT ON FUNCTION queen.skip(text, text, text, bigint) IS
 'Makes the next message of a group in a partition a dead letter, so that the partition continues at once, and returns its offset. Returns null if there is none, or if it is not at msg_offset, which makes the call safe to repeat.

@@ -35,7 +35,7 @@ COMMENT ON FUNCTION queen.throughput(text, text, interval, interval, timestamptz
 
 Members of pg_monitor may name any tenant; by default their sum covers all. Errors: 42704 for an unknown queue or group, 42809 for a group of a work queue.';
 
-CREATE FUNCTION queen.list_problems(queue text DEFAULT NULL, max_rows integer DEFAULT 100, tenant uuid DEFAULT NULL,
+CREATE FUNCTION queen.list_problems(queue text DEFAULT NULL, max_rows integer DEFAULT NULL, tenant uuid DEFAULT NULL,
 	OUT severity text, OUT code text, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT since timestamptz,
 	OUT message text, OUT detail text, OUT hint text, OUT total bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_problems';
@@ -45,7 +45,7 @@ COMMENT ON FUNCTION queen.list_problems(text, integer, uuid) IS
 "severity" is critical, warning or notice. "message" says what is wrong, "detail" why, and "hint" what to do. "since" is null if unknown. Programs should rely on "code": later versions may add codes, and change texts and thresholds. Problems of the database have a null queue. A role that is limited to some queues sees only those database problems that make its list incomplete.';
 
 CREATE FUNCTION queen.list_queue_stats(queue text DEFAULT NULL, search text DEFAULT NULL, order_by text DEFAULT 'name',
-	unattended boolean DEFAULT false, after text DEFAULT NULL, max_rows integer DEFAULT 100,
+	unattended boolean DEFAULT false, after text DEFAULT NULL, max_rows integer DEFAULT NULL,
 	OUT queue text, OUT kind text, OUT paused boolean, OUT consumers bigint,
 	OUT ready bigint, OUT blocked bigint, OUT in_flight bigint, OUT scheduled bigint, OUT running bigint, OUT retrying bigint,
 	OUT dead bigint, OUT messages bigint, OUT partitions bigint, OUT consumer_groups bigint, OUT oldest_ready_age double precision,
@@ -65,14 +65,14 @@ RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_
 COMMENT ON FUNCTION queen.sum_queue_stats() IS
 'Returns the totals of queen.list_queue_stats, or nulls before the first collection. "queues", "paused" and "unattended" count queues, "consumers" counts each session or worker once, and oldest_ready_age is the maximum.';
 
-CREATE FUNCTION queen.list_blocked(queue text, max_rows integer DEFAULT 100,
+CREATE FUNCTION queen.list_blocked(queue text, max_rows integer DEFAULT NULL,
 	OUT tenant uuid, OUT queue text, OUT partition text, OUT consumer_group text, OUT msg_offset bigint, OUT reason text,
 	OUT attempts integer, OUT blocked_until timestamptz, OUT error text, OUT blocking_xid xid)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_blocked';
 COMMENT ON FUNCTION queen.list_blocked(text, integer) IS
 'Returns the rows of pg_stat_queen_blocked for one log queue; a work queue has none. A consumer sees the groups that its grants cover. It omits a group''s uncommitted first pop from a partition. If partitions times groups exceed 1,000, it checks only the ten partitions of each group that had the most messages behind a retry at the last collection.';
 
-CREATE FUNCTION queen.list_limit_stats(queue text, max_rows integer DEFAULT 100,
+CREATE FUNCTION queen.list_limit_stats(queue text, max_rows integer DEFAULT NULL,
 	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text, OUT in_flight bigint,
 	OUT delivered bigint, OUT waiting_since timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_limit_stats';

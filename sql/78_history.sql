@@ -48,14 +48,15 @@ CREATE TABLE queen.dismissals (
 );
 SELECT pg_catalog.pg_extension_config_dump('queen.dismissals', '');
 
-CREATE FUNCTION queen.stat_problems(queue text DEFAULT NULL, max_rows integer DEFAULT 100, tenant uuid DEFAULT NULL, options jsonb DEFAULT NULL,
+CREATE FUNCTION queen.stat_problems(queue text DEFAULT NULL, max_rows integer DEFAULT NULL, tenant uuid DEFAULT NULL, options jsonb DEFAULT NULL,
 	OUT severity text, OUT code text, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT since timestamptz,
 	OUT message text, OUT detail text, OUT hint text, OUT total bigint, OUT subject text, OUT message_id uuid, OUT dismissed boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_problems';
 COMMENT ON FUNCTION queen.stat_problems(text, integer, uuid, jsonb) IS
 'Like queen.list_problems. "subject" is the job type or cron rule that a problem is about, and message_id a job that shows its cause. Set the option with_dismissed to true to include the problems that are "dismissed", except those of dead letters.';
 
-CREATE FUNCTION queen.dismiss_problem(queue text, code text, consumer_group text DEFAULT NULL, subject text DEFAULT NULL, options jsonb DEFAULT NULL)
+CREATE FUNCTION queen.dismiss_problem(queue text, code text, consumer_group text DEFAULT queen.optional(NULL::text),
+	subject text DEFAULT queen.optional(NULL::text), options jsonb DEFAULT NULL)
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_dismiss_problem';
 COMMENT ON FUNCTION queen.dismiss_problem(text, text, text, text, jsonb) IS
 'Hides the current problems of a queue that have this code, and this group and subject if they are given, and returns their number. A problem comes back when it becomes more severe or has a new cause, such as another dead letter. One without a known beginning comes back after a day.';

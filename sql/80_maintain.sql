@@ -14,8 +14,10 @@ COMMENT ON FUNCTION queen.purge_queue(text) IS
 
 A work queue also loses its dedup keys and the jobs enqueued with a delay or deliver_at, which takes time for each while enqueues wait. A log''s delayed messages stay.';
 
-CREATE PROCEDURE queen.erase(queue text, message_ids uuid[] DEFAULT NULL, partition text DEFAULT NULL, key text DEFAULT NULL,
-	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
+CREATE PROCEDURE queen.erase(queue text, message_ids uuid[] DEFAULT queen.optional(NULL::uuid[]), partition text DEFAULT queen.optional(NULL::text),
+	key text DEFAULT queen.optional(NULL::text),
+	containing jsonb DEFAULT queen.optional(NULL::jsonb), headers jsonb DEFAULT queen.optional(NULL::jsonb),
+	matching jsonpath DEFAULT queen.optional(NULL::jsonpath), vars jsonb DEFAULT NULL,
 	INOUT erased bigint DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_erase';
 COMMENT ON PROCEDURE queen.erase(text, uuid[], text, text, jsonb, jsonb, jsonpath, jsonb, bigint) IS

@@ -4,6 +4,7 @@
 CREATE FUNCTION queen.list_rights(OUT routine text, OUT right_of text)
 RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_path = pg_catalog, pg_temp AS $$
 	VALUES
+		('optional', 'public'),
 		('job_type', 'public'),
 		('job_arguments', 'public'),
 		('error_cause', 'public'),

@@ -244,22 +244,23 @@ COMMENT ON FUNCTION queen_internal.change_rights(text, text, boolean, text, text
 'Grants or revokes a right; queen.grant_producer and the others call it.';
 
 -- These are written in C, which can tell a null that a query has left from one that means "all".
-CREATE FUNCTION queen.grant_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+CREATE FUNCTION queen.grant_producer(role text, queue text DEFAULT queen.optional(NULL::text), queue_prefix text DEFAULT queen.optional(NULL::text))
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_producer(text, text, text) IS
 'Lets a role send messages to all queues, to one, or to those whose names begin with queue_prefix. Pass the role''s exact name, without double quotes (42704 if unknown).';
 
-CREATE FUNCTION queen.grant_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+CREATE FUNCTION queen.grant_consumer(role text, queue text DEFAULT queen.optional(NULL::text),
+	consumer_group text DEFAULT queen.optional(NULL::text), queue_prefix text DEFAULT queen.optional(NULL::text))
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_consumer(text, text, text, text) IS
 'Lets a role take and complete messages. The arguments are those of queen.grant_producer, and consumer_group limits the privilege to one group.';
 
-CREATE FUNCTION queen.grant_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+CREATE FUNCTION queen.grant_admin(role text, queue text DEFAULT queen.optional(NULL::text), queue_prefix text DEFAULT queen.optional(NULL::text))
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_admin(text, text, text) IS
 'Lets a role do everything with the queues of its tenant, except declare handlers.';
 
-CREATE FUNCTION queen.grant_reader(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+CREATE FUNCTION queen.grant_reader(role text, queue text DEFAULT queen.optional(NULL::text), queue_prefix text DEFAULT queen.optional(NULL::text))
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_reader(text, text, text) IS
 'Lets a role list, search and export messages, jobs, dead letters and timers, and read the options and statistics of their queues.';
@@ -274,22 +275,23 @@ RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_ch
 COMMENT ON FUNCTION queen.grant_backup(text, jsonb) IS
 'Lets a role run pg_dump with the queues of this database. It can then read the messages of all tenants from the tables.';
 
-CREATE FUNCTION queen.revoke_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+CREATE FUNCTION queen.revoke_producer(role text, queue text DEFAULT queen.optional(NULL::text), queue_prefix text DEFAULT queen.optional(NULL::text))
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_producer(text, text, text) IS
 'Revokes the producer privilege, even if it came from queen.grant_admin for all queues. To revoke a limited grant, pass the same arguments. Privileges inherited from other roles stay.';
 
-CREATE FUNCTION queen.revoke_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+CREATE FUNCTION queen.revoke_consumer(role text, queue text DEFAULT queen.optional(NULL::text),
+	consumer_group text DEFAULT queen.optional(NULL::text), queue_prefix text DEFAULT queen.optional(NULL::text))
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_consumer(text, text, text, text) IS
 'Like queen.revoke_producer, for consumers.';
 
-CREATE FUNCTION queen.revoke_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+CREATE FUNCTION queen.revoke_admin(role text, queue text DEFAULT queen.optional(NULL::text), queue_prefix text DEFAULT queen.optional(NULL::text))
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_admin(text, text, text) IS
 'Revokes the admin, reader, producer and consumer privileges.';
 
-CREATE FUNCTION queen.revoke_reader(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+CREATE FUNCTION queen.revoke_reader(role text, queue text DEFAULT queen.optional(NULL::text), queue_prefix text DEFAULT queen.optional(NULL::text))
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_reader(text, text, text) IS
 'Revokes the reader privilege. The role keeps what it may read as a producer or consumer. Fails for an admin of the same queues (55000).';

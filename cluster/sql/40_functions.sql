@@ -211,7 +211,9 @@ BEGIN
 			('{write_results, wait_results}', 'none', NULL),
 			('{declare_capture, drop_capture, backfill, list_captures, capture}', 'none', NULL),
 			-- these are in 35_consume.sql, 36_push.sql, 38_flows.sql, 45_handlers.sql and 75_erase.sql
-			('{wait, wait_any, worker_declare, push_many, enqueue_children, wait_job, declare_handler, erase, list_rights}', 'none', NULL)
+			('{wait, wait_any, worker_declare, push_many, enqueue_children, wait_job, declare_handler, erase, list_rights}', 'none', NULL),
+			-- the defaults of both extensions call queen's
+			('{optional}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES

@@ -7,7 +7,6 @@
 #include "message/causes.h"
 #include "message/paging.h"
 #include "queue/priorities.h"
-#include "server/calls/call_site.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/guards.h"
 #include "server/transactions/audit.h"
@@ -19,9 +18,6 @@ namespace queen
 
 namespace
 {
-
-/* The default of max_rows, as in sql/65_dead.sql. */
-constexpr int32 list_default_rows = 100;
 
 /* Those of search_dead and list_dead_causes. */
 enum PageArgument : int
@@ -190,10 +186,6 @@ queen_search_dead(PG_FUNCTION_ARGS)
 		MemoryContextReset(per_row);
 	}
 	MemoryContextDelete(per_row);
-	if (search.page.is_full() && is_defaulted(fcinfo, arg_max_rows, list_default_rows) &&
-		dead_next_visible(&search.scan, &search.selection))
-		notice_default_limit(fcinfo, arg_max_rows, "max_rows",
-							 "Pass max_rows, or the last resume_after as the argument after.");
 	return search_close(&search, fcinfo);
 }
 

@@ -167,8 +167,8 @@ dead_selection_arguments(FunctionCallInfo fcinfo, int ids_arg, bool changes)
 int64
 limit_argument(FunctionCallInfo fcinfo, int argno)
 {
-	return has_filter(fcinfo, argno, "max_rows") ? count_argument(fcinfo, argno, "max_rows", 1, PG_INT32_MAX)
-												 : PG_INT32_MAX;
+	(void) has_filter(fcinfo, argno, "max_rows");
+	return max_rows_argument(fcinfo, argno);
 }
 
 Datum

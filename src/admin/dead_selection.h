@@ -30,7 +30,7 @@ inline constexpr int arg_after_selection = 12;
  */
 DeadSelection dead_selection_arguments(FunctionCallInfo fcinfo, int ids_arg, bool changes);
 
-/* The max_rows of a function that changes letters. Null means no limit, unless a query left it null. */
+/* The max_rows of a function that changes letters. Without one, there is no limit. */
 int64 limit_argument(FunctionCallInfo fcinfo, int argno);
 
 /* For functions that only read: may the caller see the letter's group? The second passes over the others. */

@@ -287,7 +287,7 @@ queen_list_partitions(PG_FUNCTION_ARGS)
 	GroupRow group;
 
 	page.fcinfo = fcinfo;
-	page.rows_left = count_argument(fcinfo, 1, "max_rows", 1, PG_INT32_MAX);
+	page.rows_left = max_rows_argument(fcinfo, 1);
 	(void) position_argument(fcinfo, 4, partition_position, {}, &after);
 	InitMaterializedSRF(fcinfo, 0);
 	page.per_row = AllocSetContextCreate(CurrentMemoryContext, "queen partition", ALLOCSET_DEFAULT_SIZES);

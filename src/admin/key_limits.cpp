@@ -168,7 +168,7 @@ queen_list_key_limits(PG_FUNCTION_ARGS)
 {
 	const Name name = queue_argument(fcinfo, Right::admin);
 	const Name after = PG_ARGISNULL(2) ? Name{"", 0} : name_argument(fcinfo, 2, "after");
-	int64 left = count_argument(fcinfo, 3, "max_rows", 1, PG_INT32_MAX);
+	int64 left = max_rows_argument(fcinfo, 3);
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen key limit", ALLOCSET_DEFAULT_SIZES);
 	QueueRow queue;
 	IndexScan scan;

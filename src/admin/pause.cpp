@@ -5,6 +5,7 @@
  */
 #include "log/catalog/groups.h"
 #include "queue/queues.h"
+#include "server/calls/call_site.h"
 #include "server/calls/errors.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -21,7 +22,7 @@ set_paused(FunctionCallInfo fcinfo, bool paused)
 	QueueRow queue;
 	bool changed;
 
-	if (PG_ARGISNULL(1))
+	if (!has_filter(fcinfo, 1, "consumer_group"))
 	{
 		queue_table_open(&queues, RowExclusiveLock);
 		changed = queue_set_paused(&queues, setting_tenant(), queue_name, paused);

@@ -196,14 +196,14 @@ queen_list_problems(PG_FUNCTION_ARGS)
 {
 	const pg_uuid_t *tenant = statistics_tenant_argument(fcinfo, arg_tenant);
 	const bool sees_all_queues = may_use_all_queues(fcinfo, Right::admin);
-	int64 left = count_argument(fcinfo, arg_max_rows, "max_rows", 1, PG_INT32_MAX);
+	int64 left = max_rows_argument(fcinfo, arg_max_rows);
 	LocalArray<Problem> problems = {};
 	QueueRow only = {};
 	NullableDatum with_dismissed = {};
 
 	if (constexpr JsonField options[] = {{"with_dismissed", BOOLOID}}; PG_NARGS() > arg_options)
 		json_object_read(json_field_jsonb(fcinfo->args[arg_options]), "options", options, &with_dismissed, "option");
-	if (has_filter(fcinfo, arg_queue, "queue"))
+	if (has_argument(fcinfo, arg_queue))
 		queue_get(tenant != nullptr ? tenant : setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
 	add_status(&problems, sees_all_queues);
 	add_collector(&problems, sees_all_statistics(fcinfo));

@@ -34,8 +34,6 @@ enum Option : int
 
 constexpr JsonField option_fields[option_count] = {{"after", TEXTOID}, {"max_examined", INT4OID}};
 
-constexpr int32 default_max_examined = 2000000;
-
 Cell
 finite_cell(TimestampTz at)
 {
@@ -92,7 +90,7 @@ queen_list_job_causes(PG_FUNCTION_ARGS)
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 	const JobChoice choice = {.states = job_states_argument(fcinfo, causes_arg_state)};
 	const Name type = type_argument(fcinfo->args[causes_arg_type]);
-	ListPage page = {count_argument(fcinfo, causes_arg_max_rows, "max_rows", 1, PG_INT32_MAX), default_max_examined};
+	ListPage page = page_of(max_rows_argument(fcinfo, causes_arg_max_rows));
 	LOCAL_FCINFO(options, option_count);
 	CauseCounts counts = {};
 	WalkPosition position;

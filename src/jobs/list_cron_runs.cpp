@@ -45,7 +45,7 @@ Datum
 queen_list_cron_runs(PG_FUNCTION_ARGS)
 {
 	const TimerName rule = timer_name_arguments(fcinfo, Right::producer);
-	int64 left = count_argument(fcinfo, 2, "max_rows", 1, PG_INT32_MAX);
+	int64 left = max_rows_argument(fcinfo, 2);
 	const auto time_cell = [](TimestampTz at) { return null_if(at == 0, at); };
 	QueueRow queue = {};
 	JobFinder finder;

@@ -13,10 +13,21 @@ namespace queen
 {
 
 ListPage
+page_of(int64 max_rows)
+{
+	constexpr int64 examined_per_page = 2000000;
+
+	return {max_rows, max_rows == no_limit ? no_limit : examined_per_page, 0, 0};
+}
+
+ListPage
 page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_argno)
 {
-	return {count_argument(fcinfo, max_rows_argno, "max_rows", 1, PG_INT32_MAX),
-			count_argument(fcinfo, max_examined_argno, "max_examined", 1, PG_INT32_MAX), 0, 0};
+	ListPage page = page_of(max_rows_argument(fcinfo, max_rows_argno));
+
+	if (!PG_ARGISNULL(max_examined_argno))
+		page.max_examined = count_argument(fcinfo, max_examined_argno, "max_examined", 1, PG_INT32_MAX);
+	return page;
 }
 
 Datum

@@ -49,7 +49,10 @@ struct ListPage
 	}
 };
 
-/* Both arguments are of type integer, and at least 1 (22004, 22023). */
+/* Only a caller who pages expects a call to stop early, so a list without a limit of rows examines everything. */
+ListPage page_of(int64 max_rows);
+
+/* Both arguments are of type integer, and null or at least 1 (22023). */
 ListPage page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_argno);
 
 /* End the result with a row that has only the column resume_after, and say how to go on. Returns a null datum. */

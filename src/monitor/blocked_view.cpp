@@ -295,7 +295,7 @@ queen_list_blocked(PG_FUNCTION_ARGS)
 	LocalArray<CursorKey> keys = {};
 	QueueRow queue;
 
-	report.rows_left = count_argument(fcinfo, 1, "max_rows", 1, PG_INT32_MAX);
+	report.rows_left = max_rows_argument(fcinfo, 1);
 	queue_get(setting_tenant(), name, &queue);
 	InitMaterializedSRF(fcinfo, 0);
 	if (queue.kind != QueueKind::log)

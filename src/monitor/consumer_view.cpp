@@ -9,7 +9,6 @@
 #include "log/segments/cursors.h"
 #include "monitor/few_cursors.h"
 #include "queue/consumers.h"
-#include "server/calls/call_site.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
@@ -287,7 +286,7 @@ queen_stat_consumers(PG_FUNCTION_ARGS)
 	ConsumerPass pass = {fcinfo};
 	QueueRow only = {};
 
-	if (has_filter(fcinfo, 0, "queue"))
+	if (has_argument(fcinfo, 0))
 	{
 		queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
 		pass.only = &only;

@@ -8,7 +8,6 @@
 #include "monitor/history_rows.h"
 #include "monitor/sampler.h"
 #include "queue/queues.h"
-#include "server/calls/call_site.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/json_writer.h"
 #include "server/calls/result_rows.h"
@@ -48,12 +47,12 @@ void
 choose_series(HistoryCall *call)
 {
 	FunctionCallInfo fcinfo = call->fcinfo;
-	const bool has_group = has_filter(fcinfo, history_arg_group, "consumer_group");
-	const bool has_type = has_filter(fcinfo, history_arg_type, "type");
+	const bool has_group = has_argument(fcinfo, history_arg_group);
+	const bool has_type = has_argument(fcinfo, history_arg_type);
 	QueueRow queue;
 	GroupRow group;
 
-	if (!has_filter(fcinfo, history_arg_queue, "queue"))
+	if (!has_argument(fcinfo, history_arg_queue))
 	{
 		if (has_group || has_type)
 			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),

@@ -298,7 +298,7 @@ Datum
 queen_list_limit_stats(PG_FUNCTION_ARGS)
 {
 	const Name name = queue_argument(fcinfo, Right::admin);
-	LimitReport report = {fcinfo, count_argument(fcinfo, 1, "max_rows", 1, PG_INT32_MAX)};
+	LimitReport report = {fcinfo, max_rows_argument(fcinfo, 1)};
 	QueueRow queue;
 	int count;
 

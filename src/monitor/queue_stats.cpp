@@ -10,7 +10,6 @@
 
 #include "message/paging.h"
 #include "monitor/attendance.h"
-#include "server/calls/call_site.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
@@ -306,16 +305,16 @@ QUEEN_FUNCTION(queen_sum_queue_stats)
 Datum
 queen_list_queue_stats(PG_FUNCTION_ARGS)
 {
-	const Name only = has_filter(fcinfo, arg_queue, "queue") ? queue_argument(fcinfo, Right::admin) : Name{};
+	const Name only = has_argument(fcinfo, arg_queue) ? queue_argument(fcinfo, Right::admin) : Name{};
 	QueueListing listing = begin_listing(fcinfo);
 
-	if (has_filter(fcinfo, arg_search, "search"))
+	if (has_argument(fcinfo, arg_search))
 		listing.search = text_to_cstring(PG_GETARG_TEXT_PP(arg_search));
 	listing.order = order_argument(fcinfo);
 	if (PG_ARGISNULL(arg_unattended))
 		raise_null_argument("unattended");
 	listing.only_unattended = PG_GETARG_BOOL(arg_unattended);
-	listing.rows_left = count_argument(fcinfo, arg_max_rows, "max_rows", 1, PG_INT32_MAX);
+	listing.rows_left = max_rows_argument(fcinfo, arg_max_rows);
 	InitMaterializedSRF(fcinfo, 0);
 	if (only.data != nullptr || listing.order == orders[0][0])
 		list_by_name(&listing, only);

@@ -6,7 +6,6 @@
 #include "log/catalog/groups.h"
 #include "monitor/sampler.h"
 #include "queue/queues.h"
-#include "server/calls/call_site.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
@@ -110,7 +109,7 @@ choose_queue(Throughput *call)
 	queue_get(tenant, name, &queue);
 	call->queue_id = queue.queue_id;
 	(void) call->queues.enter(queue.queue_id);
-	if (has_filter(fcinfo, arg_group, "consumer_group"))
+	if (has_argument(fcinfo, arg_group))
 	{
 		const Name group_name = name_argument(fcinfo, arg_group, "consumer_group");
 		GroupRow group;
@@ -138,7 +137,7 @@ choose_all_queues(Throughput *call)
 {
 	Snapshot snapshot;
 
-	if (has_filter(call->fcinfo, arg_group, "consumer_group"))
+	if (has_argument(call->fcinfo, arg_group))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("consumer_group requires a queue"),
 						errhint("Name the queue, or leave out consumer_group to add up all queues.")));
 	if (may_use_all_queues(call->fcinfo, Right::admin))
@@ -298,7 +297,7 @@ queen_throughput(PG_FUNCTION_ARGS)
 	call.first = until_argument(fcinfo) + 1 - call.count;
 	call.minutes = (Totals *) palloc0(sizeof(Totals) * (Size) call.count);
 	call.queues.create("queen summands");
-	if (has_filter(fcinfo, arg_queue_name, "queue"))
+	if (has_argument(fcinfo, arg_queue_name))
 		choose_queue(&call);
 	else
 		choose_all_queues(&call);

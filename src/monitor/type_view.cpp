@@ -4,7 +4,6 @@
  * Raises. Locks: those of workqueue/stats/type_table.cpp. Runs in backends.
  */
 #include "queue/queues.h"
-#include "server/calls/call_site.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/memory/row_context.h"
@@ -125,7 +124,7 @@ queen_stat_job_types(PG_FUNCTION_ARGS)
 	TypeStats stats;
 
 	json_object_read(PG_ARGISNULL(1) ? nullptr : PG_GETARG_JSONB_P(1), "options", option_fields, &troubled, "option");
-	if (has_filter(fcinfo, 0, "queue"))
+	if (has_argument(fcinfo, 0))
 		queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
 	InitMaterializedSRF(fcinfo, 0);
 

@@ -149,7 +149,7 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 	const EventCountsState counting = event_counts_state();
 	QueueRow only = {};
 
-	if (has_filter(fcinfo, 0, "queue"))
+	if (has_argument(fcinfo, 0))
 		queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
 
 	Collection state = published_collection(install_id, only.queue_id);

@@ -10,7 +10,6 @@
 #include "message/printable.h"
 #include "queue/queues.h"
 #include "queue/quotas.h"
-#include "server/calls/call_site.h"
 #include "server/calls/dropped_functions.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
@@ -28,8 +27,6 @@ namespace queen
 
 namespace
 {
-
-constexpr int64 max_rows = 100000;
 
 /* The last arguments of declare_cron. */
 constexpr int options_arg = 9;
@@ -402,7 +399,7 @@ queen_list_crons(PG_FUNCTION_ARGS)
 
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	const Name after = PG_ARGISNULL(1) ? Name{nullptr, 0} : name_argument(fcinfo, 1, "after_key");
-	int64 left = count_argument(fcinfo, 2, "max_rows", 1, max_rows);
+	int64 left = max_rows_argument(fcinfo, 2);
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen rule", ALLOCSET_DEFAULT_SIZES);
 	TimerTable timers;
 	Snapshot snapshot;
@@ -433,8 +430,6 @@ queen_list_crons(PG_FUNCTION_ARGS)
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
 	}
-	if (left == 0 && is_defaulted(fcinfo, 2, default_listed_timers) && index_scan_next(&scan))
-		notice_default_limit(fcinfo, 2, "max_rows", hint_for_more_timers);
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
 	rule_table_close(&rules);

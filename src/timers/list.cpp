@@ -4,7 +4,6 @@
  * Raises. No locks but the table's. Runs in backends, also on a standby.
  */
 #include "server/tables/rewrites.h"
-#include "server/calls/call_site.h"
 #include "server/calls/result_rows.h"
 #include "server/settings.h"
 #include "timers/timers.h"
@@ -14,8 +13,6 @@ namespace queen
 
 namespace
 {
-
-constexpr int64 max_listed_timers = 100000;
 
 /* A row of peek_timer, or of list_timers, which lacks the columns of the message. */
 void
@@ -80,7 +77,7 @@ queen_list_timers(PG_FUNCTION_ARGS)
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	const IndexKey start = PG_ARGISNULL(1) ? IndexKey{key_from, first_timer_key}
 										   : IndexKey{key_above, name_argument(fcinfo, 1, "after_key")};
-	int64 left = count_argument(fcinfo, 2, "max_rows", 1, max_listed_timers);
+	int64 left = max_rows_argument(fcinfo, 2);
 
 	InitMaterializedSRF(fcinfo, 0);
 	read_timers([&](const TimerTable *timers, Snapshot snapshot) {
@@ -90,8 +87,6 @@ queen_list_timers(PG_FUNCTION_ARGS)
 		index_scan_start(&scan, {setting_tenant(), queue, start});
 		for (; left > 0 && index_scan_next(&scan); left--)
 			put_timer(fcinfo, scan.slot);
-		if (left == 0 && is_defaulted(fcinfo, 2, default_listed_timers) && index_scan_next(&scan))
-			notice_default_limit(fcinfo, 2, "max_rows", hint_for_more_timers);
 		index_scan_close(&scan);
 	});
 	return (Datum) 0;

@@ -10,11 +10,6 @@
 namespace queen
 {
 
-/* Of list_timers and list_cron_rules. */
-inline constexpr int32 default_listed_timers = 100;
-inline constexpr const char *hint_for_more_timers =
-	"A WHERE clause sees only these. Pass max_rows, or continue with after_key.";
-
 enum class TimerVerdict
 {
 	scheduled,

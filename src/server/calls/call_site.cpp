@@ -5,6 +5,8 @@
  */
 #include "server/calls/call_site.h"
 
+#include "server/catalog_version.h"
+
 namespace queen
 {
 
@@ -22,86 +24,58 @@ argument_expression(FunctionCallInfo fcinfo, int argno)
 	return (const Node *) list_nth(((const FuncExpr *) call)->args, argno);
 }
 
-/*
- * Does the expression depend only on constants and bound parameters? A custom plan folds such an expression into a
- * constant, so a generic plan must accept it too, or a prepared statement would fail from its sixth execution on.
- */
 bool
-is_given(const void *expression)
+is_optional(const Node *argument)
 {
-	const Node *node = (const Node *) expression;
+	if (!IsA(argument, FuncExpr))
+		return false;
 
-	check_stack_depth();
-	if (node == nullptr)
+	const Oid function = ((const FuncExpr *) argument)->funcid;
+	const char *name = get_func_name(function);
+
+	return name != nullptr && strcmp(name, "optional") == 0 &&
+		   get_func_namespace(function) == get_namespace_oid("queen", true);
+}
+
+bool
+is_omitted(FunctionCallInfo fcinfo, int argno)
+{
+	const Node *argument = argument_expression(fcinfo, argno);
+
+	/* as from varchar to text */
+	if (argument != nullptr && IsA(argument, RelabelType))
+		argument = (const Node *) ((const RelabelType *) argument)->arg;
+	/* a call without an expression has no other way to omit an argument */
+	if (argument == nullptr || is_optional(argument))
 		return true;
-	switch (nodeTag(node))
-	{
-		case T_Const:
-		case T_CaseTestExpr:
-			return true;
-		case T_Param:
-			return ((const Param *) node)->paramkind == PARAM_EXTERN;
-		case T_List:
-			for (int i = 0; i < list_length((const List *) node); i++)
-				if (!is_given(list_nth((const List *) node, i)))
-					return false;
-			return true;
-		case T_FuncExpr:
-		{
-			const FuncExpr *call = (const FuncExpr *) node;
-			const bool is_cast = call->funcformat == COERCE_EXPLICIT_CAST || call->funcformat == COERCE_IMPLICIT_CAST;
-
-			return (is_cast || func_volatile(call->funcid) == PROVOLATILE_IMMUTABLE) && is_given(call->args);
-		}
-		case T_OpExpr:
-		case T_NullIfExpr:
-			return is_given(((const OpExpr *) node)->args);
-		case T_BoolExpr:
-			return is_given(((const BoolExpr *) node)->args);
-		case T_CoalesceExpr:
-			return is_given(((const CoalesceExpr *) node)->args);
-		case T_CaseExpr:
-		{
-			const CaseExpr *choice = (const CaseExpr *) node;
-
-			return is_given(choice->arg) && is_given(choice->args) && is_given(choice->defresult);
-		}
-		case T_CaseWhen:
-			return is_given(((const CaseWhen *) node)->expr) && is_given(((const CaseWhen *) node)->result);
-		case T_NullTest:
-			return is_given(((const NullTest *) node)->arg);
-		case T_RelabelType:
-			return is_given(((const RelabelType *) node)->arg);
-		case T_CoerceViaIO:
-			return is_given(((const CoerceViaIO *) node)->arg);
-		case T_ArrayCoerceExpr:
-			return is_given(((const ArrayCoerceExpr *) node)->arg);
-		case T_CoerceToDomain:
-			return is_given(((const CoerceToDomain *) node)->arg);
-		case T_CollateExpr:
-			return is_given(((const CollateExpr *) node)->arg);
-		default:
-			return false;
-	}
+	/* until the update, the defaults are plain nulls, and wrappers pass them on as parameters */
+	return (IsA(argument, Const) || (IsA(argument, Param) && ((const Param *) argument)->paramkind == PARAM_EXTERN)) &&
+		   older_catalog_version() != nullptr;
 }
 
 } // namespace
 
-bool
-is_null_from_query(FunctionCallInfo fcinfo, int argno)
+QUEEN_FUNCTION(queen_optional)
+
+/* queen.optional(value) returns its type */
+Datum
+queen_optional(PG_FUNCTION_ARGS)
 {
-	return argno < PG_NARGS() && PG_ARGISNULL(argno) && !is_given(argument_expression(fcinfo, argno));
+	fcinfo->isnull = PG_ARGISNULL(0);
+	return PG_GETARG_DATUM(0);
 }
 
 bool
 has_filter(FunctionCallInfo fcinfo, int argno, const char *what)
 {
-	if (is_null_from_query(fcinfo, argno))
-		ereport(ERROR,
-				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("the expression for %s returned null", what),
-				 errdetail("A null %s would not restrict the call.", what),
-				 errhint("Skip the call if the query finds nothing. Omit %s only if you mean no restriction.", what)));
-	return argno < PG_NARGS() && !PG_ARGISNULL(argno);
+	if (argno >= PG_NARGS())
+		return false;
+	if (PG_ARGISNULL(argno) && !is_omitted(fcinfo, argno))
+		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("%s must not be null", what),
+						errdetail("A null %s would not restrict the call.", what),
+						errhint("Skip the call if there is no value. If you mean no restriction, omit the argument, "
+								"or wrap it in queen.optional().")));
+	return !PG_ARGISNULL(argno);
 }
 
 bool

@@ -1,9 +1,11 @@
 /*
  * call_site.h: how the caller wrote an argument, as far as the call's expression still shows it.
  *
- * A null filter means "all". Written as a constant or bound to a parameter, it says so on purpose; from a query, it
- * means that the query found nothing. The server passes variables of PL/pgSQL and arguments of SQL functions as
- * parameters, so the check belongs in the C function that the user calls, not in one that a wrapper calls.
+ * An omitted filter means "all", but a null that was passed is usually a mistake. Once the planner has filled in the
+ * defaults and folded constants and parameters, the two would look the same. So the default of such a filter is
+ * queen.optional(NULL::its type), which is never folded, and which callers may also write.
+ *
+ * Only the C function that the user calls sees this. A wrapper in SQL must pass its filters on in queen.optional().
  */
 #ifndef QUEEN_SERVER_CALLS_CALL_SITE_H
 #define QUEEN_SERVER_CALLS_CALL_SITE_H
@@ -13,10 +15,7 @@
 namespace queen
 {
 
-/* Is the argument null, and taken from a column, a subquery, an aggregate or a function that is not immutable? */
-bool is_null_from_query(FunctionCallInfo fcinfo, int argno);
-
-/* has_argument for a filter whose absence widens the call. Raises 22004 if a query left it null. */
+/* has_argument for a filter whose absence widens the call. Raises 22004 if a null was passed. */
 bool has_filter(FunctionCallInfo fcinfo, int argno, const char *what);
 
 /* Was this integer argument left out? A view or a computed constant that passes the default's value looks the same. */

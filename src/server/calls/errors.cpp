@@ -103,6 +103,12 @@ count_argument(FunctionCallInfo fcinfo, int argno, const char *what, int64 least
 	return value;
 }
 
+int64
+max_rows_argument(FunctionCallInfo fcinfo, int argno)
+{
+	return PG_ARGISNULL(argno) ? no_limit : count_argument(fcinfo, argno, "max_rows", 1, PG_INT32_MAX);
+}
+
 char *
 interval_text(int64 microseconds)
 {

@@ -48,6 +48,12 @@ has_argument(FunctionCallInfo fcinfo, int argno)
 	return argno < PG_NARGS() && !PG_ARGISNULL(argno);
 }
 
+/* More rows than any list has, and far from overflowing. */
+constexpr int64 no_limit = PG_INT64_MAX / 4;
+
+/* The argument max_rows of a list: at least 1 (22023), or no_limit for null. */
+int64 max_rows_argument(FunctionCallInfo fcinfo, int argno);
+
 /* Raise 22004: what ("queue", "lease", …) must not be null. */
 [[noreturn]] void raise_null_argument(const char *what);
 

@@ -46,19 +46,18 @@ change_right(FunctionCallInfo fcinfo, const char *target)
 	const bool has_group = PG_NARGS() == 4;
 	const int prefix_arg = PG_NARGS() - 1;
 	constexpr NullableDatum all = {0, true};
-	const auto is_passed = [&](int argno) { return !PG_ARGISNULL(argno) || is_null_from_query(fcinfo, argno); };
 
 	Assert(right != nullptr && PG_NARGS() <= 4);
 	if (!has_queue)
 		check_no_options(fcinfo);
-	/* the two exclude each other, so a caller that passes both passes a whole grant, as queen.list_grants() shows it */
-	if (has_queue && (!is_passed(1) || !is_passed(prefix_arg)))
+	/* the two exclude each other, so beside one of them, a null in the other widens nothing */
+	if (has_queue && PG_ARGISNULL(1) && PG_ARGISNULL(prefix_arg))
 	{
 		(void) has_filter(fcinfo, 1, "queue");
 		(void) has_filter(fcinfo, prefix_arg, "queue_prefix");
-		if (has_group)
-			(void) has_filter(fcinfo, 2, "consumer_group");
 	}
+	if (has_group)
+		(void) has_filter(fcinfo, 2, "consumer_group");
 	run_statement(psprintf("SELECT %s($1, $2, %s, $3, $4, $5)", target, name[0] == 'g' ? "true" : "false"),
 				  {fcinfo->args[0],
 				   {CStringGetTextDatum(right + 1), false},

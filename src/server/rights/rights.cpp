@@ -12,7 +12,6 @@
 #include <algorithm>
 #include <string_view>
 
-#include "server/calls/call_site.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
@@ -572,7 +571,7 @@ sees_all_statistics(FunctionCallInfo fcinfo)
 const pg_uuid_t *
 statistics_tenant_argument(FunctionCallInfo fcinfo, int argno)
 {
-	const pg_uuid_t *tenant = has_filter(fcinfo, argno, "tenant") ? PG_GETARG_UUID_P(argno) : nullptr;
+	const pg_uuid_t *tenant = has_argument(fcinfo, argno) ? PG_GETARG_UUID_P(argno) : nullptr;
 
 	if (sees_all_statistics(fcinfo))
 		return tenant;
