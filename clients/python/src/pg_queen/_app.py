@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import inspect
+import json
+import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
+from pathlib import Path
 from typing import Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
 from weakref import WeakSet
 
@@ -19,6 +22,7 @@ from ._defaults import check_defaults
 from ._deliveries import Delivery, Job, Message
 from ._encoding import Duration, seconds, timestamp, to_name
 from ._exactly_once import in_django_transaction, in_transaction
+from ._json import from_json
 from ._threads import is_async_function
 from ._using import Using
 from .errors import warn
@@ -41,9 +45,6 @@ M = TypeVar("M", bound=Middleware)
 LARGEST_BATCH = 10000
 _MOST_PARTITIONS = 1000
 
-# The header by which a worker tells the cron rules of its own app from those that others have put on its queues.
-OWN_RULE = {"declared_by": "pg_queen.App"}
-
 
 @dataclass(eq=False)
 class Handler:
@@ -61,8 +62,7 @@ class Handler:
     max_partitions: int = 1
     middleware: Sequence[Middleware] = field(default_factory=list)
     own_codec: CodecOption = field(default=DEFAULT, repr=False)
-    retries: Retries = "standard"
-    parse_float: Decode | None = None
+    parse: Callable[[str], Any] = from_json
 
     @property
     def codec(self) -> Codec | None:
@@ -99,18 +99,39 @@ def _cron_method(build: Callable[P, _calls.Call[str]]) -> Callable[Concatenate[A
     return cron
 
 
+def _group(name: str, retries: object) -> str:
+    if retries not in ("standard", "unlimited"):
+        raise ValueError(f"retries cannot be {retries!r}: to limit them, pass options={{'max_deliveries': ...}}")
+    if name is None:  # it would make the handler that of a work queue
+        raise TypeError("group must be a name, not None")
+    return to_name(name)
+
+
+def _calling_module() -> str:
+    """Returns the name of the module that creates an App, whether that is imported or run."""
+    frame = sys._getframe(1)
+    while frame.f_back and frame.f_code.co_name == "__init__" and isinstance(frame.f_locals.get("self"), App):
+        frame = frame.f_back
+    name, spec, path = (frame.f_globals.get(it) for it in ("__name__", "__spec__", "__file__"))
+    if name not in ("__main__", "__mp_main__"):
+        return str(name)
+    return str(spec.name) if spec else Path(path or name).stem
+
+
 class App:
     """The handlers of an application. Creating one does not connect.
 
     conninfo is for its workers: a connection string or URL, which the PG* variables complete, or a function that opens
     a psycopg connection. codec is for its messages, results and cron rules, and for what its handlers send.
-    parse_float=Decimal keeps all digits of the numbers in messages.
+    application marks its cron rules, so that its workers delete no others; the default is the calling module's name.
+    With parse_float=Decimal, all fractions in messages are Decimals, and not only those that a float would change.
     """
 
     def __init__(
         self,
         conninfo: Conninfo = "",
         *,
+        application: str | None = None,
         codec: CodecOption = DEFAULT,
         defaults: str | None = None,
         parse_float: Decode | None = None,
@@ -118,7 +139,8 @@ class App:
         check_defaults(defaults)
         self.conninfo = conninfo
         self._codec = check_option(codec)
-        self._parse_float = parse_float
+        self._parse = json.JSONDecoder(parse_float=parse_float).decode if parse_float else from_json
+        self._rule_mark = {"declared_by": f"pg_queen:{to_name(application) or _calling_module()}"}
         self._handlers: list[Handler] = []
         self._middleware: list[Middleware] = []
         self._cron_rules: dict[tuple[str, str], tuple[dict[str, Any], CodecOption]] = {}
@@ -170,10 +192,10 @@ class App:
     ) -> Callable[[OfMessage], OfMessage]:
         """Makes a function a group's handler of a log. It gets each Message of a partition after the one before.
 
-        With retries="unlimited", a partition waits at a failing message until that succeeds or is skipped.
+        A partition waits at a failing message until that succeeds or is skipped. retries changes nothing.
         """
         settings = (options, decode, timeout, concurrency, start)
-        return self._decorator(queue, to_name(group), None, *settings, using=transaction, retries=retries)
+        return self._decorator(queue, _group(group, retries), None, *settings, using=transaction)
 
     def consume_batch(
         self,
@@ -197,7 +219,7 @@ class App:
         if not isinstance(max_partitions, int) or not 1 <= max_partitions <= _MOST_PARTITIONS:
             raise ValueError(f"max_partitions must be an integer between 1 and {_MOST_PARTITIONS}")
         settings = (options, decode, timeout, concurrency, start, max_partitions)
-        return self._decorator(queue, to_name(group), batch_size, *settings, using=transaction, retries=retries)
+        return self._decorator(queue, _group(group, retries), batch_size, *settings, using=transaction)
 
     def middleware(self, function: M) -> M:
         """Wraps every call of a handler in the context manager that the function returns for its deliveries."""
@@ -219,7 +241,6 @@ class App:
         max_partitions: int = 1,
         *,
         using: Using = None,
-        retries: Retries = "standard",
     ) -> Callable[[F], F]:
         if not isinstance(queue, str):
             raise TypeError('a handler needs the name of its queue, as in @app.work("mail")')
@@ -230,8 +251,6 @@ class App:
             raise ValueError("timeout must be positive, or None for no limit")
         if concurrency is not None and concurrency < 1:
             raise ValueError("concurrency must be at least 1")
-        if retries not in ("standard", "unlimited"):
-            raise ValueError(f"retries must be 'standard' or 'unlimited', not {retries!r}")
         queue, options = to_name(queue), options or {}
         since = str(timestamp(start)) if isinstance(start, datetime) else start
 
@@ -251,14 +270,14 @@ class App:
             with suppress(TypeError):
                 vars(function)["_queen_is_handler"] = True
             settings = (options, decode, limit, concurrency, since, max_partitions, self._middleware, self._codec)
-            handler = Handler(call, queue, group, batch_size, *settings, retries, self._parse_float)
+            handler = Handler(call, queue, group, batch_size, *settings, self._parse)
             self._handlers.append(handler)
             return function
 
         return register
 
     def _declared_rules(self, codec: CodecOption) -> list[dict[str, Any]]:
-        """Marks only those on the app's own queues: another app's worker would take them for rules that it has lost."""
+        """Marks only those on the app's own work queues, since its workers delete no others."""
         worked_on = {handler.queue for handler in self._handlers if handler.group is None}
         # The server tells releases apart by this list, so it must not depend on the order of imports.
         rules = [
@@ -266,7 +285,7 @@ class App:
             for _, (rule, own_codec) in sorted(self._cron_rules.items())
         ]
         return [
-            rule | {"headers": rule.get("headers", {}) | OWN_RULE} if rule["queue"] in worked_on else rule
+            rule | {"headers": rule.get("headers", {}) | self._rule_mark} if rule["queue"] in worked_on else rule
             for rule in rules
         ]
 

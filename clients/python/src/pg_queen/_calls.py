@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import itertools
-import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
@@ -32,6 +31,7 @@ from ._encoding import (
     type_in,
     with_type,
 )
+from ._json import from_json
 from ._own_commits import Fragment
 from ._progress import Progress, progress_in
 from ._tracing import with_trace
@@ -65,6 +65,8 @@ class Call(Generic[T_co]):
     route: Route = ("proxy", ())
     only_looks: bool = False
     sleep: float = 0
+    ids: Literal["one"] | int | None = None
+    """Of a call that sends: it returns one id, or a list of so many. Such a call can wait for a commit."""
 
     def numbered_sql(self) -> str:
         numbers = itertools.count(1)
@@ -95,7 +97,7 @@ class NewJob:
     max_attempts: int | None = None
     headers: Headers | None = None
     type: str | None = None
-    # These are for enqueue_flow and Job.children.
+    # The next four are for enqueue_flow and Job.children.
     queue: str | None = None
     name: str | None = None
     needs: Sequence[str] | None = None
@@ -261,6 +263,7 @@ def enqueue(
         ],
         _id,
         route=_TO_NODE_OF_QUEUE if _is_bound(headers, key, dedup_key, delay, deliver_at) else _TO_ANY_NODE,
+        ids="one",
     )
 
 
@@ -304,6 +307,7 @@ def enqueue_many(
             [to_name(queue), f"[{objects}]"],
             _ids,
             route=route,
+            ids=len(elements),
         )
     return Call(
         "SELECT array_to_string(queen.enqueue_array(%s::text, messages => %s::text[], payloads => %s::bytea[],"
@@ -320,6 +324,7 @@ def enqueue_many(
         ],
         _ids,
         route=route,
+        ids=len(elements),
     )
 
 
@@ -378,6 +383,7 @@ def push(
         ],
         _id,
         route=("log", (partition,)),
+        ids="one",
     )
 
 
@@ -411,6 +417,7 @@ def push_many(
         ],
         _ids,
         route=("log", [name or partition for name in partitions or [None]]),
+        ids=len(elements),
     )
 
 
@@ -489,7 +496,7 @@ def with_times(row: dict[str, Any]) -> dict[str, Any]:
 def _jobs(codec: Codec | None, rows: Rows) -> list[JobInfo]:
     jobs = []
     for text, payload, duration in rows:
-        row = with_times(json.loads(text))
+        row = with_times(from_json(text))
         row["id"] = UUID(row["message_id"])
         row["headers"] = row["headers"] or {}
         row["progress"] = progress_in(row["headers"])
@@ -543,9 +550,9 @@ def declare_queue(
 
 
 def declare_as_worker(queue: str, options: Mapping[str, object]) -> Call[None]:
-    """Gives a work queue the options and default retries that its workers would, as far as the role may."""
-    source = {"queue": to_name(queue), "options": json.loads(to_options(options))}
-    declaration = to_json({"sources": [source], "defaults": "standard"})
+    """Gives a work queue the options that its workers would, as far as the role may."""
+    source = {"queue": to_name(queue), "options": from_json(to_options(options))}
+    declaration = to_json({"sources": [source]})
     return Call("SELECT queen.worker_declare(NULL, %s::text::jsonb)::text", [declaration], _nothing)
 
 
@@ -594,7 +601,7 @@ def cron_rule(declaration: Call[str]) -> dict[str, Any]:
     rule: dict[str, Any] = {name: it for name, it in zip(names, declaration.params, strict=True) if it is not None}
     if "payload" in rule:
         rule["payload"] = base64.b64encode(rule["payload"]).decode()
-    return rule | {name: json.loads(rule[name]) for name in ("message", "headers", "options") if name in rule}
+    return rule | {name: from_json(rule[name]) for name in ("message", "headers", "options") if name in rule}
 
 
 def sealed_rule(rule: dict[str, Any], codec: CodecOption) -> dict[str, Any]:
@@ -602,7 +609,7 @@ def sealed_rule(rule: dict[str, Any], codec: CodecOption) -> dict[str, Any]:
     text, _ = _content(base64.b64decode(rule["payload"]) if "payload" in rule else rule["message"], codec)
     if text is None:
         return rule
-    return {name: value for name, value in rule.items() if name != "payload"} | {"message": json.loads(text)}
+    return {name: value for name, value in rule.items() if name != "payload"} | {"message": from_json(text)}
 
 
 def unschedule_cron(queue: str, name: str) -> Call[Literal["cancelled", "too_late", "absent"]]:
@@ -619,11 +626,21 @@ def complete(job_id: str, receipt: Fragment, result: object, codec: Codec | None
 
 
 def ack(lease: Fragment, offset: int) -> Call[bool]:
-    """Returns false if the lease is lost or the message was completed before, like queen.complete."""
+    """Raises QN001 if the lease is lost, and returns false if the message was completed before."""
     return Call(
-        f"SELECT queen.ack(lease, %s::text::bigint) > 0 FROM unnest(queen.extend_all(ARRAY[{lease[0]}])) lease",
+        "SELECT queen.ack(lease, %s::text::bigint) > 0"
+        f" FROM (SELECT {lease[0]} OFFSET 0) given (lease), queen.extend_all(ARRAY[lease])",
         [str(offset), *lease[1]],
-        lambda rows: bool(rows and rows[0][0]),
+        first_value,
+    )
+
+
+def lacks_ack(lease: str, offset: int) -> Call[bool]:
+    """The server looks for a commit only if it is from another run than its own, so this names none."""
+    return Call(
+        "SELECT (queen.check_lease(NULL, %s::text::uuid, %s::text::jsonb) <> %s::text::uuid)::text",
+        [lease, to_json({"server_run": "any", "acked": offset}), lease],
+        lambda rows: rows[0][0] == "true",
     )
 
 
@@ -639,7 +656,7 @@ def list_jobs(queue: str, states: str, codec: CodecOption = None) -> Call[list[J
         f"SELECT {_JOB_COLUMNS} FROM (SELECT %s::text AS name) queue,"
         " LATERAL (SELECT name WHERE EXISTS (SELECT FROM queen.describe_queues(name))"
         " OR queen.count_timers(name) > 0 OFFSET 0) known,"
-        " queen.list_jobs(known.name, %s::text, max_rows => 10000) job"
+        " queen.list_jobs(known.name, %s::text) job"
         " WHERE job.message_id IS NOT NULL",
         [to_name(queue), states],
         partial(_jobs, resolve_codec(codec)),

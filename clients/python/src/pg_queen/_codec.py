@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import inspect
-import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -12,6 +11,7 @@ from enum import Enum
 from typing import Any, Final, Protocol, TypeAlias
 
 from ._encoding import to_json
+from ._json import from_json
 from ._verdicts import Postpone, Retry
 from .errors import DecodeError, EncodeError, storable
 
@@ -29,7 +29,7 @@ class Codec(Protocol):
         """None stores the message as it is."""
 
     def decode(self, data: bytes, /) -> bytes:
-        """Raises Retry or Postpone if it may succeed later. Any other exception makes a dead letter."""
+        """Raises Retry or Postpone if it may succeed later. Any other exception makes a job a dead letter."""
 
 
 class _Default(Enum):
@@ -113,7 +113,7 @@ def is_envelope(stored: object) -> bool:
     )
 
 
-def unseal(codec: Codec | None, stored: Any, parse_float: Callable[[str], object] | None = None) -> Any:
+def unseal(codec: Codec | None, stored: Any, parse: Callable[[str], Any] = from_json) -> Any:
     """Returns the JSON value or bytes in an envelope, and any other value as it is.
 
     Raises DecodeError, whose text is fit for a dead letter, or the codec's Retry or Postpone.
@@ -143,7 +143,7 @@ def unseal(codec: Codec | None, stored: Any, parse_float: Callable[[str], object
     if not isinstance(data, _BYTES):
         raise failure(f"decode must return bytes, not {type(data).__name__}")
     try:
-        return json.loads(str(data, "utf-8"), parse_float=parse_float) if "json" in stored else bytes(data)
+        return parse(str(data, "utf-8")) if "json" in stored else bytes(data)
     except (ValueError, RecursionError):
         raise failure("the decoded bytes are not JSON") from None  # the parser's error holds the plaintext
 

@@ -77,6 +77,8 @@ class Delivery(Generic[T]):
             with self._completing():
                 yield call if self.node is None else _calls.only_on(self.node, self.queue, call)
         except Exception as error:
+            if sqlstate(error) == "QN001":
+                raise self._lost() from error
             # On a proxy that is no node, a consumer has no right to queen's own functions.
             if self.node is None or not (sqlstate(error) == "QN005" or isinstance(error, (NotAllowed, NotInstalled))):
                 raise
@@ -86,9 +88,12 @@ class Delivery(Generic[T]):
                 f" server{right}: use that of Cluster.transaction"
             ) from error
 
+    def _lost(self) -> Lost:
+        return Lost(f"{self._id} of queue {self.queue!r} is no longer this worker's")
+
     def _check(self, is_held: bool) -> None:
         if not is_held:
-            raise Lost(f"{self._id} of queue {self.queue!r} is no longer this worker's")
+            raise self._lost()
         self._is_settled = True
 
 
@@ -124,7 +129,7 @@ class Job(Delivery[T]):
     def complete(self, conn: Connection, result: object = None) -> None:
         """Completes the job in the connection's transaction, so that its work takes effect exactly once.
 
-        Raises Lost if it is too late; let that roll the transaction back.
+        Raises Lost if it is too late. If the transaction does not commit, the attempt fails.
         """
         with self._settling(conn, self._completion(result)) as call:
             self._check(not self._token or execute(conn, call))
@@ -231,7 +236,7 @@ class Message(Delivery[T]):
     def ack(self, conn: Connection) -> None:
         """Completes this message and those before it in the connection's transaction.
 
-        Raises Lost if it is too late; let that roll the transaction back.
+        Raises Lost if it is too late. If the transaction does not commit, the attempt fails.
         """
         with self._settling(conn, self._acknowledgement()) as call:
             self._check(not self._token or execute(conn, call))
@@ -242,4 +247,5 @@ class Message(Delivery[T]):
             self._check(not self._token or await execute_async(conn, call))
 
     def _acknowledgement(self) -> _calls.Call[bool]:
+        self._commits.unconfirmed = max(self._commits.unconfirmed or 0, self.offset)
         return _calls.ack(self._commits.acking(self._token, self.offset), self.offset)

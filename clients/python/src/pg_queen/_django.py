@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
+from uuid import UUID, SafeUUID
 
 from psycopg.pq import TransactionStatus
 
 from ._calls import Call, Rows
-from ._transactions import Candidate, choose, examine, mark_joined, warn_of_split
+from ._transactions import Candidate, choose, examine, mark_joined
+from .errors import Error
 
 _QUOTED = re.compile(r"""'[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/""", re.DOTALL)
 # At the start of a statement, or in or after a WITH. Before a parenthesis, these words are functions.
@@ -26,33 +29,131 @@ def run(conn: Any, call: Call[Any]) -> Rows:
         return cursor.fetchall() if call.has_rows else []
 
 
-def connection_for(alias: str, *, only_looks: bool = False) -> Any:
-    """Returns the connection whose transaction is open on the alias's database, or else the alias's own.
+class Destination(NamedTuple):
+    """Where and when a message is sent."""
 
-    Warns of a transaction that the caller may expect to commit with, but will not.
-    """
-    from django.db import connections
+    conn: Any
+    after: Sequence[Any] = ()
+    """The connections whose transactions it cannot join, but follows."""
 
-    own = connections[alias]
-    others = [conn for conn in _open_transactions() if conn is not own]
-    if not others or own.vendor != "postgresql" or is_in_test_case(own):
-        return own
-    home = examine(own, run)
-    candidates = [examine(conn, run) if _can_ask(conn, own) else Candidate(conn) for conn in others]
-    if _is_in_transaction(own):
-        candidates.append(home)
+    def follow(self, send: Callable[[], object]) -> None:
+        """Calls send once those have all committed, and not if one of them, or the connection's own, rolls back."""
+        if not self.after:
+            send()
+            return
+        waiting, own = {conn.alias for conn in self.after}, self.conn
+        is_own_open = own.in_atomic_block and own.commit_on_exit
+
+        def own_committed() -> None:
+            nonlocal is_own_open
+            is_own_open = False
+
+        def committed(alias: str) -> None:
+            waiting.remove(alias)
+            # A rollback, also to a savepoint, removes its callbacks from this list.
+            if not waiting and (not is_own_open or any(own_committed in it for it in own.run_on_commit)):
+                send()
+
+        for conn in self.after:
+            if not (conn.in_atomic_block and conn.commit_on_exit):
+                raise _split(own, conn, "Django does not tell of that commit without autocommit, so send after it")
+        if is_own_open:
+            own.on_commit(own_committed)
+        for conn in self.after:
+            conn.on_commit(partial(committed, conn.alias))
+
+
+def destination(alias: str, *, only_looks: bool = False) -> Destination:
+    """Chooses the connection whose transaction is open on the alias's database, or else the alias's own."""
+    own = connection_named(alias)
+    home, candidates = _examine(own)
     chosen = choose(home, candidates)
     if only_looks:
-        return chosen.conn if chosen.is_joined else own
+        return Destination(chosen.conn if chosen.is_joined else own)
+    after = []
     for other in candidates:
         # ATOMIC_REQUESTS opens transactions on databases that a view never touches.
         may_get_the_data = not chosen.has_written and (other.database == home.database or chosen not in candidates)
         if other is not chosen and not other.is_read_only and (other.has_written or may_get_the_data):
-            advice = f"Make the call in transaction.on_commit(..., using={other.conn.alias!r})"
-            warn_of_split(f"the alias {chosen.conn.alias!r}", repr(other.conn.alias), advice)
+            after.append(other.conn)
     if chosen is not home:
         mark_joined(chosen, run)
-    return chosen.conn
+    return Destination(chosen.conn, after)
+
+
+def destination_of(conn: Any) -> Destination:
+    """connections[alias] is an explicit choice. Outside a transaction, it follows those of other databases."""
+    if is_proxy(conn):
+        return destination(conn.alias)
+    if _is_in_transaction(conn):
+        return Destination(conn)
+    home, candidates = _examine(conn)
+    return Destination(conn, [it.conn for it in candidates if it.database != home.database and not it.is_read_only])
+
+
+def connection_for(alias: str, *, only_looks: bool = False) -> Any:
+    """Like destination, for a call that has an answer, and so cannot wait for a commit."""
+    conn, after = destination(alias, only_looks=only_looks)
+    if after:
+        raise _split(conn, after[0], f"make the call in transaction.on_commit(..., using={after[0].alias!r})")
+    return conn
+
+
+def _split(used: Any, missed: Any, advice: str) -> Error:
+    text = f"this call to queen on the alias {used.alias!r} cannot commit with the transaction on {missed.alias!r}"
+    return Error(f"{text}: {advice}")
+
+
+def _examine(own: Any) -> tuple[Candidate, list[Candidate]]:
+    """Returns the connection's state and all open transactions, or none if it has no rivals."""
+    others = [conn for conn in _open_transactions() if conn is not own]
+    if not others or own.vendor != "postgresql" or is_in_test_case(own):
+        return Candidate(own), []
+    home = examine(own, run)
+    candidates = [examine(conn, run) if _can_ask(conn, own) else Candidate(conn) for conn in others]
+    return home, [*candidates, home] if _is_in_transaction(own) else candidates
+
+
+class PendingId(UUID):
+    """The id of a message that waits for a commit. Any use before that raises, so no wrong id can be stored."""
+
+    __slots__ = ()
+
+    def __init__(self) -> None:
+        object.__setattr__(self, "is_safe", SafeUUID.unknown)
+
+    def __getattr__(self, name: str) -> Any:
+        raise no_id_yet() if name == "int" else AttributeError(name)
+
+    def __repr__(self) -> str:
+        with suppress(Error):
+            return repr(UUID(int=self.int))
+        return "<an id that waits for a commit>"
+
+    def fill(self, actual: UUID | None) -> None:
+        if actual:
+            object.__setattr__(self, "int", actual.int)
+
+
+def no_id_yet() -> Error:
+    return Error(
+        "the job has no id, since it is sent to another database only after the transaction has committed:"
+        " read the id in transaction.on_commit, or find the job by a dedup key"
+    )
+
+
+def send_later(where: Destination, call: Call[Any], execute: Callable[[Any, Call[Any]], Any]) -> Any:
+    """Returns the ids in advance."""
+    is_one = call.ids == "one"
+    ids = [PendingId() for _ in range(call.ids if isinstance(call.ids, int) else 1)]
+
+    def send() -> None:
+        result = execute(where.conn, call)
+        for pending, actual in zip(ids, [result] if is_one else result, strict=True):
+            pending.fill(actual)
+
+    where.follow(send)
+    return ids[0] if is_one else list(ids)
 
 
 @contextmanager

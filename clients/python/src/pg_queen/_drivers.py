@@ -277,7 +277,13 @@ def blocking(build: Callable[P, Call[T]]) -> Callable[Concatenate[Connection, P]
 
     @wraps(build)
     def function(conn: Connection, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return note_sent(execute(conn, _build_for(conn, build, *args, **kwargs)))
+        call = _build_for(conn, build, *args, **kwargs)
+        if call.ids and is_django(conn):
+            conn, after = where = _django.destination_of(conn)
+            if after:
+                pending: T = _django.send_later(where, call, execute)
+                return pending
+        return note_sent(execute(conn, call))
 
     _show_connection(function, build)
     return function

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import inspect
-import json
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from enum import Enum
 from typing import Any, TypeAlias, overload
 
+from ._json import encoder
 from .errors import EncodeError
 
 Duration: TypeAlias = float | timedelta
@@ -18,16 +18,16 @@ Headers: TypeAlias = Mapping[str, Any]
 
 TYPE_HEADER = "queen_type"
 
-_encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+_encode = encoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 # After an even number of backslashes, "u0000" is ordinary text.
 _NUL = re.compile(r"(?<!\\)(?:\\\\)*\\u0000")
 _NO_NAME = re.compile("[\\x00-\\x1f\\x7f\\ud800-\\udfff]")
 
 
-def to_json(value: object) -> str:
+def to_json(value: object, encode: Callable[[object], str] = _encode) -> str:
     try:
-        text = _encode(value)
+        text = encode(value)
         if not text.isascii():
             text.encode()
     except UnicodeEncodeError:

@@ -85,6 +85,7 @@ async def settle_with(work: Callable[[Connection], Any], given: Any, using: Usin
             for last in {it.partition: it for it in deliveries}.values():
                 if not last._is_settled:
                     await called(partial(last.ack_async if is_async else last.ack, transaction.conn), is_async)
+                    last._commits.unconfirmed = None  # a commit that fails raises below
         elif not (is_test or given._is_settled):
             complete = given.complete_async if is_async else given.complete
             await called(partial(complete, transaction.conn, _storable(result, steps.is_needed)), is_async)

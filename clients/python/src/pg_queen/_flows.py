@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from datetime import datetime
 from typing import Any, Literal, TypeAlias
 from uuid import UUID
@@ -14,9 +13,10 @@ from ._calls import Call, JobInfo, NewJob, Rows
 from ._codec import DEFAULT, Codec, CodecOption, peek, resolve_codec, seal
 from ._drivers import Connection, awaitable, blocking, execute, execute_async
 from ._encoding import Duration, interval, seconds, to_choice, to_content, to_json, to_name
+from ._json import from_json
 from ._tracing import with_trace
 from ._values import unpack
-from .errors import warn
+from .errors import NoSuchJob, warn
 
 Signalling: TypeAlias = Literal["signalled", "kept", "too_late", "finished", "absent"]
 
@@ -81,35 +81,67 @@ def enqueue_flow(
         [flow_json(elements, queue, resolve_codec(codec)), options],
         lambda rows: [row[0] and UUID(row[0]) for row in rows],
         route=("flow", [to_name(name) for name in queues if name]),
+        ids=len(elements),
     )
 
 
 def signal_job(
-    queue: str, job_id: UUID | str, name: str, value: object = None, *, codec: CodecOption = DEFAULT, keep: bool = False
+    queue: str,
+    job_id: UUID | str,
+    name: str,
+    value: object = None,
+    *,
+    codec: CodecOption = DEFAULT,
+    keep: bool = False,
+    missing_ok: bool = False,
 ) -> Call[Signalling]:
     """Sends a job a signal in the connection's transaction. One that comes before Job.wait_for_signal is kept.
 
-    With keep, one that would be too late is kept for the job's next wait of that name.
+    With keep, one that would be too late is kept for the job's next wait of that name. If there is no such job, it
+    raises NoSuchJob, or with missing_ok returns "absent".
     """
-    return _signal("signal_job(%s::text, %s::text::uuid", queue, _calls.id_text(job_id), name, value, codec, keep)
+    call = _signal("signal_job(%s::text, %s::text::uuid", queue, _calls.id_text(job_id), name, value, codec, keep)
+    return call if missing_ok else _needing_job(call, queue, "id", job_id)
 
 
 def signal_by_key(
-    queue: str, dedup_key: str, name: str, value: object = None, *, codec: CodecOption = DEFAULT, keep: bool = False
+    queue: str,
+    dedup_key: str,
+    name: str,
+    value: object = None,
+    *,
+    codec: CodecOption = DEFAULT,
+    keep: bool = False,
+    missing_ok: bool = False,
 ) -> Call[Signalling]:
     """Like signal_job, for the job that holds the dedup_key."""
-    return _signal("signal_by_key(%s::text, %s::text", queue, to_name(dedup_key), name, value, codec, keep)
+    call = _signal("signal_by_key(%s::text, %s::text", queue, to_name(dedup_key), name, value, codec, keep)
+    return call if missing_ok else _needing_job(call, queue, "dedup key", dedup_key)
 
 
 def _signal(
     start: str, queue: str, job: str | None, name: str, value: object, codec: CodecOption, keep: bool
 ) -> Call[Signalling]:
+    """Passes missing_ok, since the server's error would end the caller's transaction."""
     text = None if value is None else seal(resolve_codec(codec), to_json(value))[0]
     return Call(
         f"SELECT queen.{start}, %s::text, %s::text::jsonb, %s::text::jsonb)" if job else "",
-        [to_name(queue), job, to_name(name), text, to_json({"keep": True}) if keep else None],
+        [to_name(queue), job, to_name(name), text, to_json({"keep": bool(keep), "missing_ok": True})],
         lambda rows: rows[0][0] if rows else "absent",
     )
+
+
+def _needing_job(call: Call[Signalling], queue: str, kind: str, job: object) -> Call[Signalling]:
+    def parse(rows: Rows) -> Signalling:
+        if (answer := call.parse(rows)) == "absent":
+            raise no_such_job(f"queue {queue!r} has no job with the {kind}", job)
+        return answer
+
+    return replace(call, parse=parse)
+
+
+def no_such_job(text: str, job: object) -> NoSuchJob:
+    return NoSuchJob(f"{text} {str(job)[:80]!r}: signal it after it is enqueued, or pass missing_ok=True")
 
 
 def forget_failure(queue: str, job_id: UUID | str, step: str) -> Call[int]:
@@ -128,7 +160,7 @@ def list_steps(
     *,
     step: str | None = None,
     only: Literal["steps", "jobs", "unfinished", "dead", "dependents"] | None = None,
-    max_rows: int = 1000,
+    max_rows: int | None = None,
     after: str | None = None,
     codec: CodecOption = DEFAULT,
 ) -> Call[list[StepInfo]]:
@@ -136,7 +168,7 @@ def list_steps(
     known, chosen = _calls.id_text(job_id), resolve_codec(codec)
 
     def parse(rows: Rows) -> list[StepInfo]:
-        steps = [_calls.with_times(json.loads(row[0])) for row in rows]
+        steps = [_calls.with_times(from_json(row[0])) for row in rows]
         for it in steps:
             result = unpack(it["step"], peek(chosen, it["result"]))
             it.update(id=it["message_id"] and UUID(it["message_id"]), result=result)

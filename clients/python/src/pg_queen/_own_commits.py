@@ -20,6 +20,8 @@ class OwnCommits:
     """None for a job or message that a test has made up."""
     is_completed: bool = False
     acked: int | None = None
+    unconfirmed: int | None = None
+    """The highest offset that the handler's current call has acknowledged in a transaction that it ends itself."""
     steps: StepSet = field(default_factory=set)
     _acks: set[int] = field(default_factory=set)
     _before: dict[str, StepSet] = field(default_factory=dict)

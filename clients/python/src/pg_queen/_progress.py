@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime, timezone
+from decimal import Decimal
 from numbers import Real
 from typing import Any, TypeAlias
 
@@ -27,11 +28,12 @@ def _amount(name: str, value: Any) -> float | None:
     if value is None:
         return None
     # Asking an abstract class takes longer than all the rest.
-    if type(value) not in (int, float) and (isinstance(value, bool) or not isinstance(value, Real)):
+    if type(value) not in (int, float) and (isinstance(value, bool) or not isinstance(value, (Real, Decimal))):
         raise TypeError(f"{name} must be a number, not {type(value).__name__}")
-    if not 0 <= value <= 1e18:
+    number = value if type(value) is int else float(value)
+    if not 0 <= number <= 1e18:
         raise ValueError(f"{name} must be between 0 and 1e18")
-    return value if type(value) is int else float(value)
+    return number
 
 
 def to_reading(done: object, total: object, text: object) -> Reading:

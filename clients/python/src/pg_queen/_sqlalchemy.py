@@ -12,7 +12,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from ._calls import Call, Rows
-from ._transactions import Candidate, choose, examine, warn_of_split
+from ._transactions import Candidate, choose, examine
 
 _NAME_THE_BIND = 'session.connection(bind_arguments={"mapper": Model})'
 
@@ -135,10 +135,10 @@ def _connection_of(session: Any, only_looks: bool) -> Any:
         return conn
     if candidates := _candidates(session, conn):
         conn = choose(next(it for it in candidates if it.conn is conn), candidates).conn
-        _warn_of_other_writers(session, conn, candidates)
     _joined[session.get_transaction()] = conn
-    if _check_commit not in session.dispatch.before_commit:
-        event.listen(session, "before_commit", _check_commit)
+    _commit_last(session)
+    if _commit_last not in session.dispatch.after_begin:
+        event.listen(session, "after_begin", _commit_last)
     return _enlist(session, conn)
 
 
@@ -203,17 +203,28 @@ def _can_ask(conn: Any, own: Any) -> bool:
     return _is_postgresql(conn) and conn.dialect.server_version_info == own.dialect.server_version_info
 
 
-def _check_commit(session: Any) -> None:
-    """The data may have been written after the call."""
-    if conn := _joined.get(session.get_transaction()):
-        _warn_of_other_writers(session, conn, _candidates(session, conn))
+def _commit_last(session: Any, *_: object) -> None:
+    """A session commits its binds in any order. A job must neither start before its data, nor outlive a failure."""
+    if not (last := _joined.get(transaction := session.get_transaction())):
+        return
+    entries, pending = transaction._connections, []
+    for conn, own, should_commit, autoclose in sorted(set(entries.values()), key=lambda entry: entry[0] is last):
+        own = own.inner if isinstance(own, _InOrder) else own
+        if should_commit:
+            pending.append(own)
+            entry = conn, _InOrder(own, pending), should_commit, autoclose
+            entries.update({key: entry for key, old in entries.items() if old[0] is conn})
 
 
-def _warn_of_other_writers(session: Any, conn: Any, candidates: list[Candidate]) -> None:
-    for other in candidates:
-        if other.conn is not conn and other.has_written and not session.twophase:
-            warn_of_split(
-                f"the session's bind to database {conn.engine.url.database!r}",
-                f"its other bind, to {other.conn.engine.url.database!r}",
-                f"Pass {_NAME_THE_BIND} to choose one, or make the call after the data has committed",
-            )
+class _InOrder:
+    """Stands for one of a session's transactions. The first that is told to commit does that for all."""
+
+    def __init__(self, inner: Any, pending: list[Any]) -> None:
+        self.inner, self._pending = inner, pending
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.inner, name)
+
+    def commit(self) -> None:
+        while self._pending:
+            self._pending.pop(0).commit()

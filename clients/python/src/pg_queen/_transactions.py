@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._calls import Call, Rows
-from .errors import TransactionWarning, warn
 
 # Two connections with the same first column see the same queues, whatever poolers and host names are in between.
 _STATE: Call[Any] = Call(
@@ -53,7 +52,3 @@ def choose(home: Candidate, in_transaction: Sequence[Candidate]) -> Candidate:
 def mark_joined(chosen: Candidate, run: Callable[[Any, Call[Any]], Rows]) -> None:
     if not chosen.is_joined:
         run(chosen.conn, _MARK_JOINED)
-
-
-def warn_of_split(used: str, missed: str, advice: str) -> None:
-    warn(f"this call to queen commits with {used}, not with the transaction on {missed}. {advice}", TransactionWarning)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta
@@ -28,13 +29,15 @@ _TYPES: dict[type, tuple[Callable[[Any], object], Callable[[Any], object]]] = {
     Decimal: (str, Decimal),
     UUID: (str, UUID),
 }
+# It refuses a Decimal, which might come back as a float.
+_encode_plain = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 _READERS = {kind.__name__: read for kind, (_, read) in _TYPES.items()}
 
 
 def pack(step: str, value: object) -> str:
     """JSON stays as it is. Tags count only in a wrapper that names its step, which no result of 1.3 resembles."""
     try:
-        if f'"{_TAG}"' not in (text := to_json(value)):
+        if f'"{_TAG}"' not in (text := to_json(value, _encode_plain)):
             return text
     except EncodeError:
         pass

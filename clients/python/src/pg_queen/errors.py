@@ -54,8 +54,12 @@ class Lost(Error):
     """The job or message is no longer this worker's, so the transaction that does its work must roll back."""
 
 
+class NoSuchJob(Error, LookupError):
+    """A signal has found no job. The transaction can go on."""
+
+
 class TransactionWarning(RuntimeWarning):
-    """The call does not commit with one of the caller's open transactions."""
+    """A step or a completion does not commit with some of the handler's writes."""
 
 
 def warn(text: str, category: type[Warning] = RuntimeWarning) -> None:

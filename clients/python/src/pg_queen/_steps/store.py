@@ -6,7 +6,6 @@ These calls run apart from the handler's transactions, so that no rollback can u
 from __future__ import annotations
 
 import asyncio
-import json
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -16,6 +15,7 @@ from typing import Any, Literal, NoReturn, TypeAlias
 from .._calls import Call, Rows
 from .._codec import Codec
 from .._encoding import Duration, interval, to_json
+from .._json import from_json
 from .._own_commits import Fragment, OwnCommits
 from ..errors import Error, Lost, sqlstate
 from .branches import PAUSE
@@ -37,7 +37,7 @@ class Suspended(BaseException):
 
 
 def json_call(sql: str, *params: str | None) -> Call[Any]:
-    return Call(sql, params, lambda rows: json.loads(rows[0][0]))
+    return Call(sql, params, lambda rows: from_json(rows[0][0]))
 
 
 def _first_value(rows: Rows) -> str:

@@ -9,7 +9,7 @@ from typing import Any
 
 import psycopg
 
-from .._app import OWN_RULE, App, Handler
+from .._app import App, Handler
 from .._encoding import to_options
 from ..errors import Error, NotAllowed, sqlstate
 from .connection import Connection
@@ -28,8 +28,7 @@ def declaration_of(app: App, handlers: Sequence[Handler], library: str, name: st
     return {
         **identity(library, name, slots),
         "sources": [_source(handler) for handler in handlers],
-        "defaults": "standard",
-        "cron": {"headers": OWN_RULE, "rules": app._declared_rules(handlers[0].codec)},
+        "cron": {"headers": app._rule_mark, "rules": app._declared_rules(handlers[0].codec)},
     }
 
 
@@ -37,8 +36,6 @@ def _source(handler: Handler) -> dict[str, Any]:
     source: dict[str, Any] = {"queue": handler.queue}
     if handler.group is not None:
         source.update(group=handler.group, start=handler.start)
-    if handler.retries != "standard":
-        source["defaults"] = handler.retries
     if handler.options:
         source["options"] = json.loads(to_options(handler.options))
     return source
@@ -80,7 +77,6 @@ def introduce(
 
 
 def _log_warning(notice: psycopg.errors.Diagnostic) -> None:
-    """The server warns if a queue's option overrules a consumer's unlimited retries."""
     if notice.sqlstate == "01000":
         log.warning("%s", ". ".join(filter(None, (notice.message_primary, notice.message_detail))))
 

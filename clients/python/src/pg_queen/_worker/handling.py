@@ -8,7 +8,6 @@ from __future__ import annotations
 import base64
 import contextvars
 import inspect
-import json
 import math
 import time
 import traceback
@@ -18,16 +17,17 @@ from contextlib import ExitStack, nullcontext
 from functools import lru_cache, partial
 from typing import Any, TypeAlias, TypeVar
 
-from .. import _tracing
+from .. import _calls, _tracing
 from .._app import Handler
 from .._codec import DEFAULT, defaulting_to, seal, unseal
 from .._deliveries import Delivery, Job, Message
 from .._encoding import to_json
+from .._json import from_json
 from .._progress import PROGRESS_HEADER
 from .._running import own_jobs
 from .._steps import Steps, Suspended, supervise
 from .._verdicts import Fail, Postpone, Retry
-from ..errors import DecodeError, EncodeError, Lost, describe, storable, warn
+from ..errors import DecodeError, EncodeError, Error, Lost, describe, storable, warn
 from .leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING, Content, Lease, Outcome
 from .logbook import log, take_reported_mark
 from .task import Task
@@ -85,24 +85,28 @@ class _Undeliverable(Exception):
 
 
 def _message(handler: Handler, content: Content) -> Any:
-    if content.payload is None:
-        stored = json.loads(content.message or "null", parse_float=handler.parse_float)
-    else:
-        stored = base64.b64decode(content.payload)
+    stored = handler.parse(content.message or "null") if content.payload is None else base64.b64decode(content.payload)
     try:
-        message = unseal(handler.codec, stored, handler.parse_float)
+        message = unseal(handler.codec, stored, handler.parse)
     except (Retry, Postpone) as verdict:
         raise _Undeliverable(_failure(verdict)) from None
     except DecodeError as error:
-        raise _Undeliverable(Outcome("fail", str(error), exception=error)) from None
+        raise _Undeliverable(_unreadable(handler, str(error), error)) from None
     try:
         return handler.decode(message) if handler.decode else message
+    except (Fail, Retry, Postpone) as verdict:
+        raise _Undeliverable(_failure(verdict)) from None
     except Exception as error:
         if message is stored:
             raise
         # A validator's error quotes the values that the codec is there to keep from the server.
         text = f"cannot decode the message: {type(error).__name__}; the worker's log has the details"
-        raise _Undeliverable(Outcome("fail", text, exception=error)) from None
+        raise _Undeliverable(_unreadable(handler, text, error)) from None
+
+
+def _unreadable(handler: Handler, text: str, error: Exception) -> Outcome:
+    """A partition waits at such an event as at any failure, since the later ones may build on it."""
+    return Outcome("fail" if handler.group is None else "retry", text, exception=error)
 
 
 def _count_anew(lease: Lease, job: Job[Any]) -> None:
@@ -115,7 +119,7 @@ def _delivery(lease: Lease, index: int, is_stopping: Callable[[], bool] = bool) 
     common: dict[str, Any] = {
         "queue": handler.queue,
         "message": _message(handler, content),
-        "headers": json.loads(content.headers) if content.headers else {},
+        "headers": from_json(content.headers) if content.headers else {},
         "attempt": taken["attempt"],
         "node": lease.node,
         "cancelled": lease.cancelled,
@@ -167,11 +171,24 @@ async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -
                 result = list(result)
             if result is not None:
                 _check_result(handler, result)
+            if handler.group is not None:
+                await _confirm_acks(task, resolve is awaited)
     except GeneratorExit:
         raise
     except BaseException as error:  # even sys.exit() ends only this attempt
+        for lease in task.leases:
+            lease.commits.unconfirmed = None
         return None, error
     return result, None
+
+
+async def _confirm_acks(task: Task, is_async: bool) -> None:
+    """The handler may have caught the error of its commit. For a job, the server notices that by itself."""
+    for lease in task.leases:
+        if (offset := lease.commits.unconfirmed) is not None and lease.run_step:
+            lease.commits.unconfirmed = None
+            if await lease.run_step(_calls.lacks_ack(lease.taken["lease"], offset), is_async):
+                raise Error("the handler has acknowledged the message in a transaction that did not commit")
 
 
 def _check_result(handler: Handler, result: object) -> None:
@@ -203,10 +220,10 @@ def _failure(error: BaseException) -> Outcome:
     return Outcome("fail", text, exception=error, is_reported=take_reported_mark(error))
 
 
-def _undecodable(error: Exception) -> Outcome:
+def _undecodable(handler: Handler, error: Exception) -> Outcome:
     if isinstance(error, _Undeliverable):
         return error.outcome
-    return Outcome("fail", f"cannot decode the message: {describe(error)}", exception=error)
+    return _unreadable(handler, f"cannot decode the message: {describe(error)}", error)
 
 
 def _success(lease: Lease, result: object) -> Outcome:
@@ -252,7 +269,7 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
             jobs.append(_delivery(lease, 0, is_stopping))
             leases.append(lease)
         except Exception as undecodable:
-            lease.outcome = _undecodable(undecodable)
+            lease.outcome = _undecodable(lease.handler, undecodable)
     if not jobs:
         return
     own_jobs.set(was_sent := {job._id: False for job in jobs})
@@ -307,7 +324,7 @@ def _next_messages(lease: Lease, most: int) -> list[Delivery[Any]]:
             messages.append(_delivery(lease, index))
     except Exception as undecodable:
         if not messages:
-            lease.outcome = _undecodable(undecodable)
+            lease.outcome = _undecodable(lease.handler, undecodable)
     return messages
 
 

@@ -14,6 +14,7 @@ from time import monotonic
 from typing import Any, Literal, TypeAlias, TypedDict
 from uuid import uuid4
 
+from .._json import encoder
 from .._version import __version__
 from ..errors import NEEDED_VERSION, Outdated, is_outdated, sqlstate, translate
 from .connection import Connection
@@ -88,7 +89,7 @@ class Result(TypedDict, total=False):
 
 
 # Writes only ASCII, which the encoding of any database has.
-encode = json.JSONEncoder(separators=(",", ":")).encode
+encode = encoder(separators=(",", ":"))
 
 
 def _array(elements: Iterable[str | None]) -> str:

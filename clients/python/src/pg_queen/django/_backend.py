@@ -18,19 +18,23 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 
 import pg_queen
+from pg_queen import _calls
 from pg_queen._calls import Priority
 from pg_queen._codec import check_codec, default_codec, is_envelope
 from pg_queen._defaults import check_defaults
-from pg_queen._django import connection_for
+from pg_queen._django import Destination, connection_for, destination
+from pg_queen._drivers import execute
 from pg_queen._encoding import TYPE_HEADER
+from pg_queen._running import note_sent
 from pg_queen.errors import sqlstate
 
 from ._dedup import former_keys, stored_key
 from ._messages import Call, decode_call, encode_call
-from ._results import new_result, stored_result
+from ._results import set_id, stored_result, unsent_result
 from ._task import QueenTask, find_task, import_tasks, undecodable
 
 OPTIONS = (
+    "application",
     "codec",
     "database",
     "dedup_scope",
@@ -96,13 +100,23 @@ class QueenBackend(BaseTaskBackend):
             return connection_for(self.database, only_looks=only_looks)
         return self.connection
 
+    def _destination(self) -> Destination:
+        is_joining = self.options.get("join_transactions", True)
+        return destination(self.database) if is_joining else Destination(self.connection)
+
+    @property
+    def application(self) -> str:
+        """Marks the cron rules. A project may have several settings modules, but they are in one package."""
+        project = (getattr(settings, "SETTINGS_MODULE", None) or "django").partition(".")[0]
+        return self.options.get("application") or f"{project}/{self.alias}"
+
     def savepoint(self, connection: Any = None) -> contextlib.AbstractContextManager[None]:
         """Keeps an error that is expected from breaking the caller's transaction, if there is one."""
         connection = connection or self.connection
         return contextlib.nullcontext() if connection.get_autocommit() else transaction.atomic(connection.alias)
 
     def queue_options(self, queue: str) -> dict[str, Any]:
-        """Returns the options that a queue is declared with, besides the default retries."""
+        """Returns the options that a queue is declared with."""
         declared = {"keep_finished": self.options.get("keep_finished", "7 days")}
         if "max_attempts" in self.options:
             declared["max_delivery_attempts"] = self.options["max_attempts"]
@@ -125,15 +139,18 @@ class QueenBackend(BaseTaskBackend):
         }
 
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
-        options, connection = self._job_of(task, args, kwargs), self._joined_connection()
+        options, where = self._job_of(task, args, kwargs), self._destination()
         if options.get("dedup_key") is not None:
             former = former_keys(task, task.job_options["dedup_key"], self.options)
-            held = (key for key in former if self._is_held(connection, key, options))
+            held = (key for key in former if self._is_held(where.conn, key, options))
             options["dedup_key"] = next(held, options["dedup_key"])
-        job_id = pg_queen.enqueue(connection, codec=self.codec, **options)
-        result = new_result(task, self.result_id(task.queue_name, job_id), job_id, list(args), dict(kwargs))
-        task_enqueued.send(type(self), task_result=result)
+        call, result = _calls.enqueue(codec=self.codec, **options), unsent_result(task, list(args), dict(kwargs))
+        where.follow(lambda: self._announce(result, execute(where.conn, call)))
         return result
+
+    def _announce(self, result: TaskResult, job_id: uuid.UUID) -> None:
+        set_id(result, self.result_id(result.task.queue_name, note_sent(job_id)), job_id)
+        task_enqueued.send(type(self), task_result=result)
 
     def job_options(self, task: Task) -> dict[str, Any]:
         """Returns the task's options as pg_queen.enqueue takes them."""

@@ -10,14 +10,14 @@ from asgiref.sync import async_to_sync, sync_to_async
 from django.db import connections
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, Task, TaskResult
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
-from django.tasks.signals import task_enqueued
 
 import pg_queen
+from pg_queen import _flows
 from pg_queen._calls import OnFailure
 from pg_queen._django import watch_writes
 from pg_queen._drivers import execute
 from pg_queen._encoding import Duration
-from pg_queen._flows import Signalling, await_end
+from pg_queen._flows import Signalling, await_end, no_such_job
 from pg_queen._steps import Framework, Steps, Work
 from pg_queen._steps.branches import cancel_later, current
 from pg_queen._threads import run_now
@@ -27,7 +27,7 @@ from pg_queen.errors import TransactionWarning, warn
 from ._backend import QueenBackend, queen_backend
 from ._dedup import former_keys, stored_key
 from ._messages import decode_call, decode_result
-from ._results import new_result
+from ._results import unsent_result
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,38 +63,54 @@ def enqueue_flow(jobs: Iterable[TaskJob], *, duplicates: Literal["job", "flow"] 
     backend = queen_backend(jobs[0].task.backend)
     _check_backend(backend, jobs)
     duplicates = duplicates or backend.options.get("duplicates")
-    ids = pg_queen.enqueue_flow(backend._joined_connection(), jobs, codec=backend.codec, duplicates=duplicates)
-    results: list[TaskResult | None] = []
-    for job, job_id in zip(jobs, ids, strict=True):
-        if job_id is None:
-            results.append(None)
-            continue
-        call, result_id = decode_call(job.message), backend.result_id(job.task.queue_name, job_id)
-        results.append(new_result(job.task, result_id, job_id, call.args, call.kwargs))
-        task_enqueued.send(type(backend), task_result=results[-1])
+    where, call = backend._destination(), _flows.enqueue_flow(jobs, codec=backend.codec, duplicates=duplicates)
+    calls = [decode_call(job.message) for job in jobs]
+    results: list[Any] = [unsent_result(job.task, it.args, it.kwargs) for job, it in zip(jobs, calls, strict=True)]
+
+    def send() -> None:
+        for place, job_id in enumerate(execute(where.conn, call)):
+            if job_id is None:
+                results[place] = None
+            else:
+                backend._announce(results[place], job_id)
+
+    where.follow(send)
     return results
 
 
 def signal_job(
-    result_id: str, name: str, value: object = None, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS, keep: bool = False
+    result_id: str,
+    name: str,
+    value: object = None,
+    *,
+    backend: str = DEFAULT_TASK_BACKEND_ALIAS,
+    keep: bool = False,
+    missing_ok: bool = False,
 ) -> Signalling:
     """Sends a task a signal in the current transaction. One that comes before Job.wait_for_signal is kept."""
     found = queen_backend(backend)
     try:
         job = found._find_job(_checked(result_id))
     except TaskResultDoesNotExist:
-        return "absent"
-    return pg_queen.signal_job(found._joined_connection(), job.queue, job.id, name, value, codec=found.codec, keep=keep)
+        if missing_ok:
+            return "absent"
+        raise no_such_job("there is no task with the id", result_id) from None
+    options: dict[str, Any] = {"codec": found.codec, "keep": keep, "missing_ok": missing_ok}
+    return pg_queen.signal_job(found._joined_connection(), job.queue, job.id, name, value, **options)
 
 
-def signal_by_key(task: Task, dedup_key: str, name: str, value: object = None, *, keep: bool = False) -> Signalling:
+def signal_by_key(
+    task: Task, dedup_key: str, name: str, value: object = None, *, keep: bool = False, missing_ok: bool = False
+) -> Signalling:
     """Like signal_job, for the call of the task that holds the dedup_key."""
     found = queen_backend(task.backend)
     connection = found._joined_connection()
+    options: dict[str, Any] = {"codec": found.codec, "keep": keep, "missing_ok": True}
     for key in stored_key(task, dedup_key, found.options), *former_keys(task, dedup_key, found.options):
-        answer = pg_queen.signal_by_key(connection, task.queue_name, key, name, value, codec=found.codec, keep=keep)
-        if answer != "absent":
-            break
+        if (answer := pg_queen.signal_by_key(connection, task.queue_name, key, name, value, **options)) != "absent":
+            return answer
+    if not missing_ok:
+        raise no_such_job(f"no call of {task.module_path} has the dedup key", dedup_key)
     return answer
 
 

@@ -1,17 +1,21 @@
 """How calls and return values are stored: as readable JSON where jsonb gives them back exactly, else as JSON text."""
 
 import dataclasses
-import json
 import math
 import re
+from collections.abc import Mapping
 from datetime import datetime
+from decimal import Decimal
 from typing import Any
 
 from django.tasks.base import TASK_MAX_PRIORITY, TASK_MIN_PRIORITY
 from django.utils.json import normalize_json
 
+from pg_queen._json import encoder, from_json
+
 _UNSTORABLE = re.compile("[\0\ud800-\udfff]")
 _VALUE, _TEXT = "queen_return_value", "queen_return_value_json"
+_dumps = encoder()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -23,8 +27,19 @@ class Call:
     run_after: datetime | None = None
 
 
+def normalized(value: Any, *, any_decimal: bool = False) -> Any:
+    """Like Django's function, which refuses all Decimals. This keeps one that will arrive as a Decimal."""
+    if isinstance(value, Mapping):
+        return {normalize_json(key): normalized(item, any_decimal=any_decimal) for key, item in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [normalized(item, any_decimal=any_decimal) for item in value]
+    if isinstance(value, Decimal) and (any_decimal or isinstance(from_json(_dumps(value)), Decimal)):
+        return value
+    return normalize_json(value)
+
+
 def encode_call(call: Call) -> dict[str, Any] | bytes:
-    arguments = normalize_json([call.args, call.kwargs])
+    arguments = normalized([call.args, call.kwargs])
     _require_string_keys(arguments)
     message = {"task": call.path, "args": arguments[0], "kwargs": arguments[1]}
     if call.priority:
@@ -33,14 +48,14 @@ def encode_call(call: Call) -> dict[str, Any] | bytes:
         message["run_after"] = call.run_after.isoformat()
     orders = _key_orders(arguments)
     if orders is None:
-        return json.dumps(message).encode()
+        return _dumps(message).encode()
     return message | {"key_order": orders} if orders else message
 
 
 def decode_call(message: Any) -> Call:
     """Raises ValueError if the message is not the call of a task."""
     try:
-        fields = json.loads(message) if isinstance(message, bytes) else message
+        fields = from_json(message.decode()) if isinstance(message, bytes) else message
         match {"args": [], "kwargs": {}, "priority": None, "run_after": None, "key_order": []} | fields:
             case {
                 "task": str(path),
@@ -59,8 +74,8 @@ def decode_call(message: Any) -> Call:
 
 def encode_result(value: Any) -> Any:
     # As in JSON, keys become strings: it is too late to refuse them, since the task has done its work.
-    text = json.dumps(normalize_json(value))
-    value = json.loads(text)
+    text = _dumps(normalized(value, any_decimal=True))
+    value = from_json(text)
     orders = _key_orders(value)
     if orders is None:
         return {_TEXT: text}
@@ -71,7 +86,7 @@ def encode_result(value: Any) -> Any:
 
 def decode_result(result: Any) -> Any:
     if isinstance(result, dict) and _TEXT in result:
-        return json.loads(result[_TEXT])
+        return from_json(result[_TEXT])
     if isinstance(result, dict) and _VALUE in result:
         return _reorder(result[_VALUE], result["key_order"])
     return result

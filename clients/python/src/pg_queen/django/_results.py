@@ -13,9 +13,10 @@ from django.tasks.base import TaskError
 from django.utils import timezone
 
 import pg_queen
+from pg_queen._django import no_id_yet
 from pg_queen._worker.leases import INTERRUPTED, RUN_OUT
 
-from ._messages import Call, decode_result
+from ._messages import Call, decode_result, normalized
 
 
 class Cancelled(Exception):
@@ -52,12 +53,31 @@ _BUILTIN_ERRORS = {
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def new_result(task: Task, result_id: str, job_id: uuid.UUID, args: list[Any], kwargs: dict[str, Any]) -> TaskResult:
-    return TaskResult(
+class QueenResult(TaskResult):
+    """Its arguments may have exact numbers. While its task waits for a commit, it has no id."""
+
+    __slots__ = ()
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "args", normalized(self.args, any_decimal=True))
+        object.__setattr__(self, "kwargs", normalized(self.kwargs, any_decimal=True))
+
+    def __getattr__(self, name: str) -> Any:
+        raise no_id_yet() if name == "id" else AttributeError(f"'TaskResult' object has no attribute {name!r}")
+
+    def __repr__(self) -> str:
+        try:
+            return super().__repr__()
+        except pg_queen.Error:
+            return f"<{self.task.module_path}, which waits for a commit>"
+
+
+def unsent_result(task: Task, args: list[Any], kwargs: dict[str, Any]) -> TaskResult:
+    result = QueenResult(
         task=task,
-        id=result_id,
+        id="",
         status=TaskResultStatus.READY,
-        enqueued_at=_time(_EPOCH + timedelta(milliseconds=job_id.int >> 80)),  # a UUIDv7 begins with its time
+        enqueued_at=None,
         started_at=None,
         last_attempted_at=None,
         finished_at=None,
@@ -67,6 +87,19 @@ def new_result(task: Task, result_id: str, job_id: uuid.UUID, args: list[Any], k
         errors=[],
         worker_ids=[],
     )
+    object.__delattr__(result, "id")
+    return result
+
+
+def set_id(result: TaskResult, result_id: str, job_id: uuid.UUID) -> TaskResult:
+    object.__setattr__(result, "id", result_id)
+    created_at = _EPOCH + timedelta(milliseconds=job_id.int >> 80)  # a UUIDv7 begins with its time
+    object.__setattr__(result, "enqueued_at", _time(created_at))
+    return result
+
+
+def new_result(task: Task, result_id: str, job_id: uuid.UUID, args: list[Any], kwargs: dict[str, Any]) -> TaskResult:
+    return set_id(unsent_result(task, args, kwargs), result_id, job_id)
 
 
 def with_attempts(result: TaskResult, attempts: list[Attempt]) -> TaskResult:

@@ -55,6 +55,8 @@ def _cron_slips() -> Iterator[str]:
             yield f"@cron on {path} is ignored, because its backend {task.backend!r} is not queen's"
         if getattr(task, "job_options", {}).get("on_duplicate", "drop") != "drop":
             yield f"@cron on {path} ignores on_duplicate: a run that is a duplicate is dropped"
+        if "dedup_window" in getattr(task, "job_options", {}):
+            yield f"@cron on {path} ignores dedup_window: its schedule says how often it runs"
         try:
             inspect.signature(task.func, follow_wrapped=False).bind(*[None] * task.takes_context)
         except TypeError as error:

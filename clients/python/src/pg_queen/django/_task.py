@@ -26,6 +26,7 @@ class JobOptions(TypedDict, total=False):
     dedup_key: str
     dedup_scope: Literal["name", "task", "queue"]
     dedup_name: str
+    dedup_window: float | timedelta
     on_duplicate: Literal["drop", "replace", "error"]
     ttl: float | timedelta
     max_attempts: int

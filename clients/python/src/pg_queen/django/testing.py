@@ -4,13 +4,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, Task, TaskResult
-from django.utils.json import normalize_json
 from psycopg.pq import TransactionStatus
 
 import pg_queen
 import pg_queen.testing
 
 from ._backend import QueenBackend, queen_backend
+from ._messages import normalized
 from ._runner import TaskRunner
 from ._setup import declare_queues
 
@@ -42,8 +42,8 @@ def assert_enqueued(
         result
         for result in waiting
         if result.task.func is task.func
-        and (args is None or result.args == normalize_json(args))
-        and (kwargs is None or result.kwargs == normalize_json(kwargs))
+        and (args is None or result.args == normalized(args))
+        and (kwargs is None or result.kwargs == normalized(kwargs))
     ]
     if len(matching) != count:
         listed = "".join(f"\n  {_format(result.task, result.args, result.kwargs)}" for result in waiting)
@@ -84,7 +84,7 @@ def clear_tasks(*, backend: str = DEFAULT_TASK_BACKEND_ALIAS, queues: Iterable[s
     names = _queues(found, queues)
     with found.connection.cursor() as cursor:
         for queue in names:
-            cursor.execute("SELECT queen.drop_queue(queue) FROM queen.describe_queues(%s)", [queue])
+            cursor.execute("SELECT queen.drop_queue(queue) FROM queen.describe_queues(%s)", [str(queue)])
     declare_queues(found, names)
 
 

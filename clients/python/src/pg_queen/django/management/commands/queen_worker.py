@@ -83,7 +83,7 @@ class Command(BaseCommand):
             logger.warning("%s", slip)
 
         worker_id = process_name("queen_worker")
-        app = pg_queen.App(lambda: _connect(backend, worker_id), codec=backend.codec)
+        app = pg_queen.App(lambda: _connect(backend, worker_id), application=backend.application, codec=backend.codec)
         app.middleware(_fresh_connections)
         TaskRunner(backend, worker_id).register(app, queues)
         _declare_cron_rules(app, backend, queues)
@@ -149,7 +149,9 @@ def _declare_cron_rules(app: pg_queen.App, backend: QueenBackend, queues: list[s
         task = find_task(path)
         if task is None or task.backend != backend.alias or task.queue_name not in queues:
             continue
-        options = {name: value for name, value in backend.job_options(task).items() if name != "on_duplicate"}
+        options = backend.job_options(task)
+        for name in "on_duplicate", "dedup_window":
+            options.pop(name, None)
         for number, rule in enumerate(rules, 1):
             app.cron(
                 task.queue_name,
