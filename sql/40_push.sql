@@ -23,12 +23,14 @@ COMMENT ON FUNCTION queen.push_bytes(text, bytea, text, jsonb, text, interval, t
 'Like queen.push, but the message can be any bytes.';
 
 CREATE FUNCTION queen.push_many(queue text, messages text[] DEFAULT NULL, partitions text[] DEFAULT NULL, headers text[] DEFAULT NULL,
-	dedup_keys text[] DEFAULT NULL, payloads bytea[] DEFAULT NULL, partition text DEFAULT 'Default')
+	dedup_keys text[] DEFAULT NULL, payloads bytea[] DEFAULT NULL, partition text DEFAULT 'Default', dedup_window interval DEFAULT NULL)
 RETURNS uuid[] LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_push_many';
-COMMENT ON FUNCTION queen.push_many(text, text[], text[], text[], text[], bytea[], text) IS
+COMMENT ON FUNCTION queen.push_many(text, text[], text[], text[], text[], bytea[], text, interval) IS
 'Like queen.push for each element, and returns the ids in order. This is the fastest way into a log queue: JSON must be valid as jsonb, but is stored as text. Its spacing and key order may change.
 
-Each message needs an element in either "messages" or "payloads". "partitions", dedup_keys and "headers" (JSON objects as text) have a value or null for each, and "partition" is the default for "partitions". If an element is invalid, nothing is pushed, and the error names it, such as messages[3].';
+Each message needs an element in either "messages" or "payloads". "partitions", dedup_keys and "headers" (JSON objects as text) have a value or null for each, and "partition" is the default for "partitions". If an element is invalid, nothing is pushed, and the error names it, such as messages[3].
+
+With dedup_window (at most 30 days), these keys reject duplicates for that long, instead of for the queue''s window.';
 
 CREATE FUNCTION queen.bucket(queue text, partition text DEFAULT 'Default')
 RETURNS integer LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_bucket';

@@ -1,5 +1,5 @@
 /*
- * dedup_expiry.cpp: deleting dedup_keys that are older than their queue's window, and unpacking runs for which there
+ * dedup_expiry.cpp: deleting dedup_keys that are older than their window, and unpacking runs for which there
  * is no memory. See dedup.h.
  *
  * Raises. Locks: the rows that it changes, and briefly their partition's keys; it waits for none. Runs in backends and
@@ -78,6 +78,15 @@ window_of(Windows *windows, int64 partition_id)
 	return *windows->of_partition.enter(partition_id) = {partition_id, log->log_id, log->window};
 }
 
+/* A window of the key's own counts as the longest one, so that a clock that was ahead does not keep it for good. */
+bool
+has_ended(TimestampTz pushed_at, int64 window, TimestampTz now)
+{
+	if (has_own_window(pushed_at))
+		return has_outlived(key_end(pushed_at, 0) - max_dedup_window, max_dedup_window + 1, now);
+	return has_outlived(pushed_at, window + 1, now);
+}
+
 } // namespace
 
 bool
@@ -99,7 +108,7 @@ dedup_expire_step(BlockNumber *next)
 		if (partition.window == no_window)
 			return false;
 		/* the step's snapshot still sees an old row that unpacking has replaced */
-		if (has_outlived(slot_int8(slot, txn_col_pushed_at), partition.window + 1, now))
+		if (has_ended(slot_int8(slot, txn_col_pushed_at), partition.window, now))
 			return unpacked == 0 || !row_is_replaced(slot);
 		if (postponed != InvalidBlockNumber || !run_lacks_memory(&partition, slot))
 			return false;

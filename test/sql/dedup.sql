@@ -99,31 +99,38 @@ SELECT count(queen.push('d', '2', partition => 'rr', dedup_key => 'k')), count(q
 COMMIT;
 SELECT string_agg(message::text, ' ') FROM queen.peek('d', 'rr');
 
--- the key ends when its message dies, whether its dead letter is kept or not; not when the message is completed
+-- one group's dead letter frees no key: the other groups would get the message twice
 SELECT queen.push('ends', '"poison"', dedup_key => 'a') AS first \gset
-SELECT count(queen.push('ends', to_jsonb(k), dedup_key => k)) FROM unnest(ARRAY['b', 'c']) k;
 SELECT message, attempt FROM take('ends');
 SELECT queen.nack(lease(), dead => true);
-SELECT message, attempt FROM take('ends', auto_ack => true);
-SELECT queen.push('ends', '"corrected"', dedup_key => 'a') <> :'first' AS anew, queen.push('ends', '"twice"', dedup_key => 'b') IS NOT NULL AS dropped;
-SELECT queen.push('ends', '"twice"', dedup_key => 'a') <> :'first' AS dropped;
-SELECT stored('ends');
-SELECT queen.delete_dead('ends', before => 'infinity');
+SELECT queen.push('ends', '"again"', dedup_key => 'a') = :'first' AS dropped;
+SELECT queen.delete_dead('ends', before => 'infinity'), stored('ends'), keys_of('ends');
+
+-- a call's own window, whatever the queue's is
+CREATE FUNCTION file(queue text, keys_last interval DEFAULT '1 day') RETURNS uuid[] LANGUAGE sql AS $$
+	SELECT queen.push_many(queue, '{1, 2, 3, 4, 5}', dedup_keys => '{a, b, c, d, a}', dedup_window => keys_last)
+$$;
+SELECT file('own') AS first \gset
+SELECT grow_older('own', '23 hours');
+CALL queen.maintain();
+SELECT file('own') = :'first' AS again, file('own', NULL) = :'first' AS without_a_window;
+SELECT queen.configure('own', '{"dedup_window": 0}') ->> 'dedup_window' AS off;
+SELECT file('own') = :'first' AS again, queen.push('own', '6', dedup_key => 'b') = (:'first'::uuid[])[2] AS single;
+SELECT queen.configure('own', '{"dedup_window": "30 days"}') ->> 'dedup_window' AS longer, grow_older('own', '2 hours');
+SELECT file('own', '1 hour') <> :'first' AS anew;
+SELECT grow_older('own', '2 hours');
+CALL queen.maintain();
+SELECT log_of('own'), keys_of('own');
+-- each key keeps its own through the file and the sort, and a queue without a window stores only those
+SELECT queen.create_queue('own mixed', options => '{"dedup_window": 0}') IS NULL AS created;
 BEGIN;
-SELECT message, attempt FROM take('ends');
-SELECT queen.nack(lease(), dead => true);
-SELECT queen.push('ends', '"corrected c"', dedup_key => 'c') IS NOT NULL AS in_the_same_transaction;
+SET LOCAL queen.push_buffer_size = '64 kB';
+SET LOCAL work_mem = '64 kB';
+SELECT cardinality(queen.push_many('own mixed', array_agg(n::text), dedup_keys => array_agg(n::text), dedup_window => w))
+FROM generate_series(1, 3000) n, LATERAL (SELECT CASE WHEN n <= 2000 THEN interval '1 hour' END w) windows GROUP BY w ORDER BY w;
 COMMIT;
-SELECT queen.configure('ends', '{"dedup": "error"}')->>'dedup' AS dedup;
-SELECT message, attempt FROM take('ends');
-SELECT queen.nack(lease(), dead => true);
-SELECT queen.push('ends', '"corrected again"', dedup_key => 'a') IS NOT NULL AS no_error;
-SELECT stored('ends'), queen.delete_dead('ends', before => 'infinity');
--- nothing is written where no message has a key
-SELECT count(queen.push('keyless', '1'));
-SELECT message, attempt FROM take('keyless');
-SELECT queen.nack(lease(), dead => true);
-SELECT keys_of('keyless'), keys_of('ends');
+SELECT keys_of('own mixed');
+SELECT attempt($$SELECT file('own', '0')$$), attempt($$SELECT file('own', '31 days')$$);
 
 -- beyond memory: keys go with the frames to the file, and the aid at the call forgets some
 SET queen.push_buffer_size = '64 kB';

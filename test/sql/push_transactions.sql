@@ -252,6 +252,20 @@ SELECT add('before held', 'txn cursor');
 COMMIT;
 FETCH ALL FROM held;
 CLOSE held;
+-- The commit would run it again for the rows that were fetched, unless it cannot scroll.
+BEGIN;
+DECLARE held CURSOR WITH HOLD FOR SELECT queen.push('txn cursor', '"twice"') IS NOT NULL AS pushed FROM generate_series(1, 2);
+FETCH 1 FROM held;
+COMMIT;
+BEGIN;
+DECLARE held CURSOR WITH HOLD FOR SELECT queen.enqueue('txn cursor jobs', '"twice"') IS NOT NULL AS enqueued FROM generate_series(1, 2);
+FETCH ALL FROM held;
+COMMIT;
+BEGIN;
+DECLARE held NO SCROLL CURSOR WITH HOLD FOR SELECT queen.push('txn cursor', '"once"') IS NOT NULL AS pushed FROM generate_series(1, 2);
+FETCH 1 FROM held;
+COMMIT;
+CLOSE held;
 SELECT stored('txn cursor');
 
 -- Pushers of every isolation level; a snapshot that is older than another's commit does no harm.

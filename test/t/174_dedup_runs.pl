@@ -177,7 +177,19 @@ all_rejected('late', 20, 'so does a restore that a push has overtaken');
 
 $sql->(q{SELECT make('dying'); SELECT send('dying', 1, 10); SELECT DISTINCT ON (lease) queen.nack(lease, dead => true) FROM queen.pop('dying', 'g', 1)});
 $sql->(q{SELECT send('dying', 1, 10); SELECT send('dying', 1, 10)});
-is($sql->(q{SELECT messages('dying')}), '11 with 10 keys', 'a death frees its key, for one message');
+is($sql->(q{SELECT messages('dying')}), '10 with 10 keys', 'a death frees no key');
+
+# The batches have a summary, and the queue's window is over as soon as it begins.
+$sql->(q{SELECT make('own', '{"dedup_window": "1 ms"}');
+	SELECT queen.push_many('own', array_agg(n::text), dedup_keys => array_agg('k' || n), dedup_window => '1 day') FROM generate_series(1, 10) n});
+$node->restart;
+$sql->(q{CALL queen.maintain(); SELECT send('own', 11, 20); SELECT send('own', 21, 30); SELECT send('own', 1, 10)});
+is($sql->(q{SELECT messages('own')}), '30 with 30 keys', "nor does the queue's window, a restart or the cleanup, if the push had a window of its own");
+$sql->(q{SELECT make('cleaned'); SELECT send('cleaned', 1, 10); SELECT queen.push_many('cleaned', '{0}', dedup_keys => '{k0}', dedup_window => '1 hour');
+	SELECT grow_older('cleaned', '2 hours'); CALL queen.maintain(); SELECT send('cleaned', 11, 20)});
+is($sql->(q{BEGIN; SELECT pg_stat_get_xact_numscans('queen.log_txns_pkey'::regclass) AS before \gset
+	SELECT send('cleaned', 101, 200) IS NULL; SELECT pg_stat_get_xact_numscans('queen.log_txns_pkey'::regclass) - :before < 10; ROLLBACK}),
+	"f\nt", 'when that has ended, batches look for no rows');
 
 $sql->(q{SELECT make('erased'); SELECT send('erased', 1, 10)});
 my $least = $sql->(q{SELECT (ids('erased'))[1]});

@@ -78,7 +78,6 @@ struct Message
 	Micros at = 0;		/* the time that was read under the lock */
 	Micros decided = 0; /* some steps later */
 	Micros window = 0;
-	Micros died = INT64_MAX;
 	Micros cleaned = INT64_MAX;
 };
 
@@ -291,13 +290,6 @@ class Model
 			clean(partition);
 		else if (what < 60)
 			unpack(partition);
-		else if (!messages_.empty())
-		{
-			const auto message = std::size_t(below(int(messages_.size())));
-
-			if (fate_of(message) == Fate::committed)
-				messages_[message].died = std::min(messages_[message].died, now_);
-		}
 	}
 
 	void
@@ -402,7 +394,7 @@ class Model
 			totals_->waits++;
 			return false;
 		}
-		if (messages_[earlier].at > session.now - session.window && messages_[earlier].died > now_)
+		if (messages_[earlier].at > session.now - session.window)
 			decide(session, message).duplicate_of = earlier;
 		return true;
 	}
@@ -574,14 +566,13 @@ class Model
 
 			totals_->duplicates++;
 			if (!owner.stored || fates_[owner.transaction] != Fate::committed || owner.key != message.key ||
-				owner.partition != message.partition || owner.at <= message.at - message.window ||
-				owner.died <= message.at)
+				owner.partition != message.partition || owner.at <= message.at - message.window)
 				return "loss";
 		}
 		for (auto &[key, pushes] : stored)
 		{
 			const auto is_free = [&](const Message *a, const Message *b) {
-				return a->at <= b->at - b->window || std::min(a->died, a->cleaned) <= b->decided;
+				return a->at <= b->at - b->window || a->cleaned <= b->decided;
 			};
 
 			std::ranges::sort(pushes, {}, &Message::at);

@@ -6,7 +6,6 @@
  */
 #include "log/push/dedup.h"
 
-#include "core/key_hash.h"
 #include "log/push/dedup_memory.h"
 #include "server/calls/uuids.h"
 #include "server/settings.h"
@@ -45,31 +44,11 @@ owner_of(TupleTableSlot *slot)
 	return {uuid_from_datum(slot_datum(slot, txn_col_message_id)), slot_int8(slot, txn_col_pushed_at)};
 }
 
-/* The key_hash under which a transaction records a message's death. Those of one message are adjacent in the index. */
-core::Uuid
-death_key(const core::Uuid *message_id, TransactionId xid)
-{
-	core::Uuid key = core::key_hash({message_id->bytes, UUID_LEN});
-
-	memcpy(key.bytes + UUID_LEN - sizeof(xid), &xid, sizeof(xid));
-	return key;
-}
-
-/* Has the key's message died? See dedup_end. Needs a scan with the latest snapshot, and overwrites its slot. */
-bool
-has_died(IndexScan *scan, int64 partition_id, const KeyOwner &owner)
-{
-	const core::Uuid first = death_key(&owner.message_id, InvalidTransactionId);
-	const core::Uuid last = death_key(&owner.message_id, MaxTransactionId);
-
-	return index_scan_first(scan, {partition_id, {key_from, &first}, {key_up_to, &last}});
-}
-
 /* A time in the future, after the clock was set back, is within the window, too. */
 bool
 within(const KeyPartition *partition, const KeyOwner &owner, TimestampTz now)
 {
-	return owner.pushed_at > now - partition->window;
+	return key_end(owner.pushed_at, partition->window) > now;
 }
 
 /* The newest version tends to be the last, and any version that is returned serves. */
@@ -116,7 +95,7 @@ enum class Takeover
 	waited,
 };
 
-/* Replace an owner that is older than the window, or has died. */
+/* Replace an owner that is older than its window. */
 Takeover
 take_over(DedupTable *dedup, KeyPartition *partition, const core::Uuid *key_hash, const KeyRow &row, TimestampTz now)
 {
@@ -130,7 +109,7 @@ take_over(DedupTable *dedup, KeyPartition *partition, const core::Uuid *key_hash
 		const KeyOwner owner = owner_of(scan.slot);
 		ItemPointerData tid = scan.slot->tts_tid;
 
-		if (!within(partition, owner, now) || has_died(&scan, partition->id, owner))
+		if (!within(partition, owner, now))
 		{
 			/* the snapshot is registered: pruning cannot take this version away before it is locked */
 			const TM_Result locked = lock_row(dedup->table, &tid, scan.snapshot, false);
@@ -219,22 +198,9 @@ dedup_wait(KeyPartition *partition, IndexScan *scan)
 }
 
 void
-dedup_consider(DedupTable *dedup, const KeyPartition *partition, SoughtKey *key, const KeyOwner &owner, TimestampTz now)
+dedup_consider(const KeyPartition *partition, SoughtKey *key, const KeyOwner &owner, TimestampTz now)
 {
-	IndexScan latest;
-	bool died;
-
 	if (!within(partition, owner, now) || (key->taken && key->owner.pushed_at >= owner.pushed_at))
-		return;
-	if (dedup->use == DedupUse::read)
-		died = has_died(&dedup->scan, partition->id, owner);
-	else
-	{
-		index_scan_open(&latest, dedup->table, dedup->index);
-		died = has_died(&latest, partition->id, owner);
-		index_scan_close(&latest);
-	}
-	if (died)
 		return;
 	key->taken = true;
 	key->owner = owner;
@@ -253,7 +219,7 @@ dedup_find(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys
 			dedup_wait(partition, &dedup->scan);
 			return false;
 		}
-		dedup_consider(dedup, partition, &key, owner_of(dedup->scan.slot), now);
+		dedup_consider(partition, &key, owner_of(dedup->scan.slot), now);
 	}
 	return true;
 }
@@ -261,9 +227,10 @@ dedup_find(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys
 bool
 dedup_take(DedupTable *dedup, KeyPartition *partition, SoughtKey *key, TimestampTz now)
 {
-	const KeyRow row(partition->id, &key->hash, &key->message_id, now);
+	const KeyRow row(partition->id, &key->hash, &key->message_id,
+					 key->window_ms == 0 ? now : own_window_mark + now + key->window_ms * INT64CONST(1000));
 
-	Assert(partition->window > 0 && !key->taken);
+	Assert((partition->window > 0 || key->window_ms > 0) && !key->taken);
 	for (;;)
 	{
 		CHECK_FOR_INTERRUPTS();
@@ -282,7 +249,7 @@ dedup_take(DedupTable *dedup, KeyPartition *partition, SoughtKey *key, Timestamp
 			dedup_wait(partition, &dedup->scan);
 			return false;
 		}
-		dedup_consider(dedup, partition, key, owner_of(dedup->scan.slot), now);
+		dedup_consider(partition, key, owner_of(dedup->scan.slot), now);
 		if (key->taken)
 			return true;
 
@@ -301,41 +268,18 @@ dedup_store(DedupTable *dedup, int64 partition_id, const core::Uuid &key_hash, c
 	bool stored;
 
 	lock_wait(tag, ShareLock);
-	key_memory_note_rows(partition_id, owner.pushed_at);
+	key_memory_note_rows(partition_id, true);
 	stored = table_writer_insert_unless_exists(&dedup->writer, row.values, row.nulls);
 	if (!stored)
 		(void) find_row(dedup->table, dedup->index, {partition_id, &key_hash}, [&](TupleTableSlot *slot) {
 			ItemPointerData tid = slot->tts_tid;
 
-			stored = owner_of(slot).pushed_at >= owner.pushed_at ||
+			stored = key_end(owner_of(slot).pushed_at, 0) >= key_end(owner.pushed_at, 0) ||
 					 table_writer_update_unless_locked(&dedup->writer, &tid, row.values, row.nulls);
 		});
 	lock_release(tag, ShareLock);
 	CommandCounterIncrement();
 	return stored;
-}
-
-void
-dedup_end(int64 partition_id, const core::Uuid *message_id)
-{
-	DedupTable dedup;
-	IndexScan scan;
-	bool has_keys;
-
-	dedup_open(&dedup, DedupUse::write);
-	index_scan_open(&scan, dedup.table, dedup.index);
-	/* backwards, or a key that recurs would be met in all its old versions */
-	has_keys = index_scan_first(&scan, {partition_id}, BackwardScanDirection);
-	index_scan_close(&scan);
-	if (has_keys)
-	{
-		const core::Uuid key_hash = death_key(message_id, GetTopTransactionId());
-		const KeyRow row(partition_id, &key_hash, message_id, GetCurrentTimestamp());
-
-		(void) table_writer_insert_unless_exists(&dedup.writer, row.values, row.nulls);
-		CommandCounterIncrement();
-	}
-	dedup_close(&dedup);
 }
 
 void
@@ -346,6 +290,9 @@ raise_duplicate(const char *queue_name, const char *partition_name, const char *
 					owner->pushed_at == pushed_just_now
 						? errdetail("%s: message %s was pushed with the same key before, in this transaction.", what,
 									uuid_text(owner->message_id))
+					: has_own_window(owner->pushed_at)
+						? errdetail("%s: message %s was pushed with the same key, which is taken until %s.", what,
+									uuid_text(owner->message_id), timestamptz_to_str(key_end(owner->pushed_at, 0)))
 						: errdetail("%s: message %s was pushed with the same key at %s.", what,
 									uuid_text(owner->message_id), timestamptz_to_str(owner->pushed_at)),
 					errhint("With the queue's option dedup set to \"drop\" duplicates are dropped silently.")));

@@ -29,15 +29,32 @@ enum TxnColumn : int
 struct KeyOwner
 {
 	core::Uuid message_id;
-	TimestampTz pushed_at;
+	TimestampTz pushed_at; /* or, for a key with a window of its own, own_window_mark plus that window's end */
 };
+
+/* Such an end stands in the place of the push's time, so that dumps, exports and moves carry it like any key. */
+inline constexpr int64 own_window_mark = USECS_PER_DAY * 365 * 5000;
+
+inline bool
+has_own_window(TimestampTz pushed_at)
+{
+	return pushed_at > own_window_mark;
+}
+
+/* When the key stops rejecting duplicates, in a queue with this window. */
+inline TimestampTz
+key_end(TimestampTz pushed_at, int64 window)
+{
+	return has_own_window(pushed_at) ? pushed_at - own_window_mark : pushed_at + window;
+}
 
 /* A key that a push or a flush asks for. */
 struct SoughtKey : core::RunKey
 {
 	uint64 number; /* the caller's, like group */
 	int group;
-	bool taken; /* by another message, which is the owner */
+	uint32 window_ms; /* its own; 0: the queue's */
+	bool taken;		  /* by another message, which is the owner */
 	KeyOwner owner;
 };
 
@@ -55,7 +72,7 @@ struct KeyPartition
 {
 	int64 id;
 	int64 log_id;
-	int64 window; /* microseconds, positive */
+	int64 window; /* the queue's, in microseconds */
 	Name queue;	  /* the names are for errors */
 	Name name;
 	LOCKMODE locked;
@@ -92,9 +109,8 @@ void dedup_unlock(KeyPartition *partition);
 /* Unlock the keys, and wait for the transaction that is writing the current row of a dirty scan (QN002). */
 void dedup_wait(KeyPartition *partition, IndexScan *scan);
 
-/* Make this the key's owner if it is within the window, has not died, and is the newest so far. Moves dedup->scan. */
-void dedup_consider(DedupTable *dedup, const KeyPartition *partition, SoughtKey *key, const KeyOwner &owner,
-					TimestampTz now);
+/* Make this the key's owner if it is within its window, and is the newest so far. */
+void dedup_consider(const KeyPartition *partition, SoughtKey *key, const KeyOwner &owner, TimestampTz now);
 
 /* Look for the keys in rows of one key. Returns false after dedup_wait, which DedupUse::read never needs. */
 bool dedup_find(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys, TimestampTz now);
@@ -112,14 +128,7 @@ bool dedup_take(DedupTable *dedup, KeyPartition *partition, SoughtKey *key, Time
 bool dedup_store(DedupTable *dedup, int64 partition_id, const core::Uuid &key_hash, const KeyOwner &owner);
 
 /*
- * Free the dedup_key of a dead message, as of this transaction's commit. The key is not known, so this records the
- * death under a hash of the message's id, in a row that expires like a key. Writes nothing in a partition without keys.
- * Never waits: each transaction writes its own row, since another one that buries the same message may roll back.
- */
-void dedup_end(int64 partition_id, const core::Uuid *message_id);
-
-/*
- * Delete keys older than their queue's window from a bounded range of blocks, starting at *next, which is advanced.
+ * Delete keys older than their window from a bounded range of blocks, starting at *next, which is advanced.
  * Returns false at the end of the table. Never waits. Defined in src/upkeep.
  */
 bool dedup_expire_step(BlockNumber *next);

@@ -48,8 +48,7 @@ resolve(Catalog *catalog, const BufferedPartition *names)
 	}
 	known.dedup_window = catalog->queue.options.dedup_window;
 	known.dedup_error = catalog->queue.options.dedup == OnDuplicate::error;
-	if (catalog->has_queue && known.dedup_window > 0 &&
-		partition_find(&catalog->partitions, catalog->queue.log_id, names->name, &row))
+	if (catalog->has_queue && partition_find(&catalog->partitions, catalog->queue.log_id, names->name, &row))
 	{
 		known.partition_id = row.partition_id;
 		known.log_id = row.log_id;
@@ -87,11 +86,13 @@ look_up_partition(DedupTable *dedup, Catalog *catalog, std::span<SoughtKey> keys
 
 	if (partition.id != 0 && partition.window > 0)
 		find_owners(dedup, &partition, keys);
+	else if (partition.id != 0) /* only keys with windows of their own count, and no run has those */
+		(void) dedup_find(dedup, &partition, keys, GetCurrentTimestamp());
 	for (const SoughtKey &key : keys)
 	{
 		KeyLookup *lookup = &lookups[key.number];
 
-		lookup->applies = partition.window > 0;
+		lookup->applies = partition.window > 0 || lookup->key.window_ms > 0;
 		lookup->is_error = known.dedup_error;
 		lookup->taken = key.taken;
 		lookup->owner = key.owner;
@@ -120,7 +121,7 @@ dedup_look_up(std::span<KeyLookup> lookups)
 
 		for (; next < lookups.size() && end < keys + max_at_once; next++)
 			if (lookups[next].partition != nullptr)
-				*end++ = {{lookups[next].hash, {}}, next, (int) lookups[next].partition->number, false, {}};
+				*end++ = {{lookups[next].key.hash, {}}, next, (int) lookups[next].partition->number};
 		if (!std::ranges::is_sorted(keys, end, {}, &SoughtKey::group))
 			std::ranges::sort(keys, end, {}, &SoughtKey::group);
 		for (SoughtKey *first = keys, *after; first != end; first = after)

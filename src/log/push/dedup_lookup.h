@@ -13,12 +13,12 @@ namespace queen
 struct KeyLookup
 {
 	const BufferedPartition *partition; /* null: the message has no key, and nothing is set */
-	core::Uuid hash;
+	PushKey key;
 
 	/* the result */
-	bool applies;  /* the queue has a dedup_window, or will have one when it is created */
+	bool applies;  /* the key or its queue has a window; a new queue will have the default */
 	bool is_error; /* it rejects duplicates with an error */
-	bool taken;	   /* by a committed push within the window, whose message has not died */
+	bool taken;	   /* by a committed push within its window */
 	KeyOwner owner;
 };
 

@@ -53,9 +53,9 @@ struct Entry
 	Entry *next;
 	uint32 account;
 	bool complete;
+	bool has_rows; /* there may be a row of one key */
 	int64 window;
-	TimestampTz rows_until; /* no row of one key is newer */
-	TimestampTz batch_at;	/* of the newest run with min_batch keys */
+	TimestampTz batch_at; /* of the newest run with min_batch keys */
 	TimestampTz used_at;
 };
 static_assert(sizeof(Entry) <= core::key_page_size);
@@ -387,7 +387,7 @@ key_memory_find(const KeyPartition *partition, std::span<SoughtKey> keys, LocalA
 		coverage.complete = entry->complete;
 		coverage.next_run = entry->summary.next_run;
 		coverage.has_room = can_grow(entry, cutoff);
-		coverage.has_rows = entry->rows_until > cutoff;
+		coverage.has_rows = entry->has_rows;
 		find_candidates(entry, keys, cutoff, candidates);
 	});
 	if (coverage.now == 0)
@@ -438,9 +438,8 @@ key_memory_begin(const KeyPartition *partition, bool has_rows)
 		with_pool(account, [&](core::KeyPool *pages) { entry = (Entry *) core::summary_create(pages); });
 		if (entry == nullptr)
 			return;
-		*entry = {
-			entry->summary, place.key, *place.link, account, false, partition->window, has_rows ? now : core::long_ago,
-			core::long_ago, now};
+		*entry = {entry->summary, place.key,		 *place.link,	 account, false,
+				  has_rows,		  partition->window, core::long_ago, now};
 		*place.link = entry;
 	});
 	return entry != nullptr;
@@ -497,9 +496,9 @@ key_memory_advance(const KeyPartition *partition, uint64 next_run, bool complete
 }
 
 void
-key_memory_note_rows(int64 partition_id, TimestampTz now)
+key_memory_note_rows(int64 partition_id, bool has_rows)
 {
-	with_entry(partition_id, [&](Entry *entry) { entry->rows_until = Max(entry->rows_until, now); });
+	with_entry(partition_id, [&](Entry *entry) { entry->has_rows = has_rows; });
 }
 
 void

@@ -52,8 +52,8 @@ bool key_memory_append(const KeyPartition *partition, const core::RunView &run, 
 /* All runs below this number have been added; complete: there are no others. */
 void key_memory_advance(const KeyPartition *partition, uint64 next_run, bool complete);
 
-/* Call under the lock of the keys, before writing rows of one key with times up to now. */
-void key_memory_note_rows(int64 partition_id, TimestampTz now);
+/* Call under the lock of the keys: before writing rows of one key, or after has_rows_beside_runs has found none. */
+void key_memory_note_rows(int64 partition_id, bool has_rows);
 
 /* The partition still has keys, and this is its window now. */
 void key_memory_note_window(int64 partition_id, int64 window);

@@ -76,7 +76,7 @@ struct Match
 	KeyOwner owner;
 };
 
-/* Owners are considered after the runs were read, since that moves the scan. */
+/* Owners are considered after the runs were read, since a wait begins the search again. */
 struct Search
 {
 	DedupTable *dedup;
@@ -160,7 +160,7 @@ consider_matches(Search *search, TimestampTz now)
 	for (const Match &match : search->matches)
 	{
 		CHECK_FOR_INTERRUPTS();
-		dedup_consider(search->dedup, search->partition, match.key, match.owner, now);
+		dedup_consider(search->partition, match.key, match.owner, now);
 	}
 	search->matches.count = 0;
 }
@@ -182,8 +182,7 @@ summarize_step(DedupTable *dedup, const KeyPartition *partition)
 
 	if (coverage.complete)
 		return Progress::complete;
-	if (!coverage.summarized &&
-		!key_memory_begin(partition, index_scan_first(&dedup->scan, {partition->id, {key_below, &first}})))
+	if (!coverage.summarized && !key_memory_begin(partition, has_rows_beside_runs(dedup, partition)))
 		return Progress::full;
 	scan_runs_from(dedup, partition, &first);
 	for (int count = 0; next_run(dedup, &run); count++)
@@ -220,6 +219,15 @@ run_of_row(TupleTableSlot *slot, core::RunView *run)
 							   ItemPointerGetBlockNumber(&slot->tts_tid), ItemPointerGetOffsetNumber(&slot->tts_tid)),
 						errhint("Delete the row. Duplicates of its messages will then be accepted.")));
 	return true;
+}
+
+bool
+has_rows_beside_runs(DedupTable *dedup, const KeyPartition *partition)
+{
+	const core::Uuid first = run_key(0);
+
+	Assert(partition->locked == ExclusiveLock);
+	return index_scan_first(&dedup->scan, {partition->id, {key_below, &first}});
 }
 
 RunSearch

@@ -15,6 +15,9 @@ namespace queen
 /* Is this row of log_txns a run? The view lasts while the slot holds the row. */
 bool run_of_row(TupleTableSlot *slot, core::RunView *run);
 
+/* Does the partition have a row of one key, however old? Needs the exclusive lock of the keys. */
+bool has_rows_beside_runs(DedupTable *dedup, const KeyPartition *partition);
+
 enum class RunSearch
 {
 	done,

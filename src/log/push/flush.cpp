@@ -63,7 +63,7 @@ take_keys(KeyPhase *keys, const int *rank_of, FlushTarget *targets)
 	key_phase_open(keys, push_buffer_count());
 	for (const BufferedFrame *f = push_buffer_last(); f != nullptr; f = f->previous)
 		if (f->keyed && rank_of[f->partition->number] >= 0 && !is_void(f->partition, f->number))
-			key_phase_add(keys, rank_of[f->partition->number], &f->key_hash, &f->frame.message_id, f->number);
+			key_phase_add(keys, rank_of[f->partition->number], &f->key, &f->frame.message_id, f->number);
 	key_phase_run(keys, targets);
 }
 
@@ -171,7 +171,7 @@ flush_file(BufferedPartition **sorted, int count, FrameFile *file, bool preparin
 			counts[rank]++;
 			sort.put({Int64GetDatum(rank), Int64GetDatum(number), PointerGetDatum(stored)});
 			if (head.keyed)
-				key_phase_add(&keys, rank, &head.key_hash, &head.message_id, (uint64) number);
+				key_phase_add(&keys, rank, &head.key, &head.message_id, (uint64) number);
 		}
 		MemoryContextReset(per_frame);
 	}

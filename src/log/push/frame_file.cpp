@@ -32,7 +32,7 @@ seek(FrameFile *file, FilePosition position)
 }
 
 void
-frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, const core::Uuid *key_hash)
+frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, const PushKey *key)
 {
 	StoredFrame head = {};
 
@@ -52,9 +52,9 @@ frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, c
 	head.has_headers = frame->has_headers;
 	head.text_headers = frame->text_headers;
 	head.addressed = frame->addressed;
-	head.keyed = key_hash != nullptr;
+	head.keyed = key != nullptr;
 	if (head.keyed)
-		head.key_hash = *key_hash;
+		head.key = *key;
 	head.headers_size = frame->headers.size();
 	head.payload_size = frame->payload.size();
 	buffile_write(file->file, &head, sizeof(head));

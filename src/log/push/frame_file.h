@@ -28,6 +28,13 @@ struct FrameFile
 	uint64 read;  /* frames read since the last rewind */
 };
 
+/* A message's dedup_key. */
+struct PushKey
+{
+	core::Uuid hash;
+	uint32 window_ms; /* its own; 0: the queue's */
+};
+
 /* The header that precedes a frame's bytes. */
 struct StoredFrame
 {
@@ -39,13 +46,13 @@ struct StoredFrame
 	bool text_headers;
 	bool keyed;
 	bool addressed;
-	core::Uuid key_hash; /* of a keyed one */
+	PushKey key; /* of a keyed one */
 	Size headers_size;
 	Size payload_size;
 };
 
-/* Append a frame; the end has not moved when this raises. key_hash: null for a frame without a dedup_key. */
-void frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, const core::Uuid *key_hash);
+/* Append a frame; the end has not moved when this raises. key: null for a frame without a dedup_key. */
+void frame_file_append(FrameFile *file, uint32 partition, const core::Frame *frame, const PushKey *key);
 
 /* Discard everything after end, where the file ended when it had count frames. Never raises; does no I/O. */
 void frame_file_cut(FrameFile *file, FilePosition end, uint64 count);

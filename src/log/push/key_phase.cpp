@@ -23,6 +23,7 @@ enum SortColumn : int
 	sort_hash_high,
 	sort_hash_low,
 	sort_frame, /* of two messages with one key the first one counts */
+	sort_window,
 	sort_message_id,
 };
 
@@ -38,7 +39,7 @@ take_as_rows(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> ke
 {
 	Size done = 0;
 
-	key_memory_note_rows(partition->id, now);
+	key_memory_note_rows(partition->id, true);
 	while (done < keys.size() && (keys[done].taken || dedup_take(dedup, partition, &keys[done], now)))
 		done++;
 	return done;
@@ -48,7 +49,8 @@ take_as_rows(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> ke
 void
 take(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys)
 {
-	bool as_runs = key_memory_wants(partition, keys.size());
+	/* a run has one time, and its summary one window */
+	bool as_runs = std::ranges::none_of(keys, &SoughtKey::window_ms) && key_memory_wants(partition, keys.size());
 
 	while (!keys.empty())
 	{
@@ -60,6 +62,8 @@ take(DedupTable *dedup, KeyPartition *partition, std::span<SoughtKey> keys)
 		/* runs first: one that is unpacked meanwhile is then found in the one form or the other */
 		if (runs_find(dedup, partition, keys, false, &coverage) == RunSearch::waited)
 			continue;
+		if (as_runs && coverage.has_rows && !has_rows_beside_runs(dedup, partition))
+			key_memory_note_rows(partition->id, coverage.has_rows = false);
 		if (!as_runs)
 			keys = keys.subspan(take_as_rows(dedup, partition, keys, coverage.now));
 		else if (!coverage.has_rows || dedup_find(dedup, partition, keys, coverage.now))
@@ -118,7 +122,7 @@ struct Taker
 	{
 		const bool same_partition = count > 0 && chunk->group == key.group;
 
-		if (targets[key.group].known.dedup_window == 0)
+		if (targets[key.group].known.dedup_window == 0 && key.window_ms == 0)
 			return;
 		if (same_partition && chunk[count - 1].hash == key.hash)
 			return reject(key, {chunk[count - 1].message_id, pushed_just_now});
@@ -138,6 +142,7 @@ key_of_row(TupleTableSlot *slot)
 	key.message_id = uuid_from_datum(slot_datum(slot, sort_message_id));
 	key.number = (uint64) slot_int8(slot, sort_frame);
 	key.group = (int) slot_int8(slot, sort_rank);
+	key.window_ms = (uint32) slot_int8(slot, sort_window);
 	return key;
 }
 
@@ -164,18 +169,18 @@ key_phase_open(KeyPhase *phase, uint64 frames)
 }
 
 void
-key_phase_add(KeyPhase *phase, int rank, const core::Uuid *key_hash, const core::Uuid *message_id, uint64 frame)
+key_phase_add(KeyPhase *phase, int rank, const PushKey *key, const core::Uuid *message_id, uint64 frame)
 {
 	const auto half = [&](Size at) {
-		return Int64GetDatum((int64) (core::load_be<uint64>(key_hash->bytes + at) ^ sign_bit));
+		return Int64GetDatum((int64) (core::load_be<uint64>(key->hash.bytes + at) ^ sign_bit));
 	};
 
 	Assert(rank >= 0 && phase->count < push_buffer_keyed());
 	if (phase->keys != nullptr)
-		phase->keys[phase->count] = {{*key_hash, *message_id}, frame, rank, false, {}};
+		phase->keys[phase->count] = {{key->hash, *message_id}, frame, rank, key->window_ms, false, {}};
 	else
 		phase->sort.put({Int64GetDatum(rank), half(0), half(sizeof(uint64)), Int64GetDatum((int64) frame),
-						 PointerGetDatum(message_id->bytes)});
+						 Int64GetDatum(key->window_ms), PointerGetDatum(message_id->bytes)});
 	phase->count++;
 }
 

@@ -25,7 +25,7 @@ struct KeyPhase
 void key_phase_open(KeyPhase *phase, uint64 frames);
 
 /* Add a frame's key. rank: its partition's index in targets, which are in name order; frame: its number. */
-void key_phase_add(KeyPhase *phase, int rank, const core::Uuid *key_hash, const core::Uuid *message_id, uint64 frame);
+void key_phase_add(KeyPhase *phase, int rank, const PushKey *key, const core::Uuid *message_id, uint64 frame);
 
 /* Take the keys. Raises 23505 if a queue rejects duplicates, QN002 if another transaction holds a key too long. */
 void key_phase_run(KeyPhase *phase, FlushTarget *targets);

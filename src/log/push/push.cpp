@@ -87,7 +87,7 @@ add_single(FunctionCallInfo fcinfo, int key_arg, BufferedPartition *target, bool
 	dedup_look_up({&lookup, 1});
 	if (push_is_duplicate(&lookup, key, &earlier))
 		return earlier;
-	return push_message(target, message_id_time(), raw, headers, payload, size, &lookup.hash);
+	return push_message(target, message_id_time(), raw, headers, payload, size, &lookup.key);
 }
 
 /* push and push_bytes (raw), which differ only in the type of their second argument. */
@@ -250,7 +250,7 @@ queen_push_batch(PG_FUNCTION_ARGS)
 
 		if (!keyed || !push_is_duplicate(&lookups[i], key, &id))
 			id = push_message(target, ms, false, message_headers, message.data(), message.size(),
-							  keyed ? &lookups[i].hash : nullptr);
+							  keyed ? &lookups[i].key : nullptr);
 		put_row(fcinfo, {(const pg_uuid_t *) id.bytes});
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_message);

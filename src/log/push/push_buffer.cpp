@@ -262,12 +262,12 @@ remember_key(const BufferedFrame *frame)
 
 	/* the first message keeps the key */
 	if (buffer.keys.count >= Min((Size) setting_push_buffer_size * 1024 / sizeof(PushedKey), (Size) PG_INT32_MAX) ||
-		push_buffer_find_key(frame->partition, &frame->key_hash) != nullptr)
+		push_buffer_find_key(frame->partition, &frame->key.hash) != nullptr)
 		return;
 	name_table_room(&buffer.keys);
 	key = (PushedKey *) MemoryContextAlloc(buffer_context, sizeof(PushedKey));
-	*key = {{}, frame->partition, frame->key_hash, frame->frame.message_id, frame->number, buffer.last_key};
-	name_table_add(&buffer.keys, &key->entry, hash_key(frame->partition, &frame->key_hash));
+	*key = {{}, frame->partition, frame->key.hash, frame->frame.message_id, frame->number, buffer.last_key};
+	name_table_add(&buffer.keys, &key->entry, hash_key(frame->partition, &frame->key.hash));
 	buffer.last_key = key;
 }
 
@@ -326,7 +326,7 @@ spill()
 				 savepoint++)
 				buffer.savepoints.items[savepoint].position = buffer.file.end;
 			frame_file_append(&buffer.file, frames[i]->partition->number, &frames[i]->frame,
-							  frames[i]->keyed ? &frames[i]->key_hash : nullptr);
+							  frames[i]->keyed ? &frames[i]->key : nullptr);
 		}
 	}
 	PG_CATCH();
@@ -406,18 +406,18 @@ push_buffer_partition_of(BufferedQueue *queue, Name name)
 
 void
 push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, const Jsonb *headers, const void *payload,
-				Size payload_size, const core::Uuid *key_hash, bool addressed)
+				Size payload_size, const PushKey *key, bool addressed)
 {
 	core::Frame frame = {*id, raw};
 
 	frame_set_headers(&frame, headers);
 	frame.payload = {(const uint8 *) payload, payload_size};
 	frame.addressed = addressed;
-	push_buffer_add_frame(partition, &frame, key_hash);
+	push_buffer_add_frame(partition, &frame, key);
 }
 
 void
-push_buffer_add_frame(BufferedPartition *partition, const core::Frame *given, const core::Uuid *key_hash)
+push_buffer_add_frame(BufferedPartition *partition, const core::Frame *given, const PushKey *key)
 {
 	const Size headers_size = given->headers.size();
 	const Size payload_size = given->payload.size();
@@ -440,10 +440,10 @@ push_buffer_add_frame(BufferedPartition *partition, const core::Frame *given, co
 	frame->partition = partition;
 	frame->number = buffer.count;
 	frame->size = sizeof(BufferedFrame) + headers_size + payload_size;
-	frame->keyed = key_hash != nullptr;
+	frame->keyed = key != nullptr;
 	if (frame->keyed)
 	{
-		frame->key_hash = *key_hash;
+		frame->key = *key;
 		buffer.keyed++;
 		remember_key(frame);
 	}

@@ -47,11 +47,11 @@ struct BufferedFrame
 	BufferedFrame *previous;			  /* of the whole buffer */
 	BufferedFrame *previous_of_partition; /* of the partition */
 	BufferedPartition *partition;
-	uint64 number;		 /* in the buffer, from 0 */
-	Size size;			 /* of this allocation */
-	bool keyed;			 /* it came with a dedup_key … */
-	core::Uuid key_hash; /* … and this is the key's hash */
-	core::Frame frame;	 /* its views point into this allocation */
+	uint64 number;	   /* in the buffer, from 0 */
+	Size size;		   /* of this allocation */
+	bool keyed;		   /* it came with a dedup_key … */
+	PushKey key;	   /* … which is this */
+	core::Frame frame; /* its views point into this allocation */
 };
 
 /* Find or add the partition's entry. May raise for memory. */
@@ -61,14 +61,14 @@ BufferedPartition *push_buffer_partition(Oid install_id, const pg_uuid_t *tenant
 BufferedPartition *push_buffer_partition_of(BufferedQueue *queue, Name partition);
 
 /*
- * Add a message, copying its headers and payload. headers and key_hash (of its dedup_key) may be null. An addressed
+ * Add a message, copying its headers and payload. headers and key may be null. An addressed
  * message is only for the consumer groups that its headers name; see segment_is_for. May raise.
  */
 void push_buffer_add(BufferedPartition *partition, const core::Uuid *id, bool raw, const Jsonb *headers,
-					 const void *payload, Size payload_size, const core::Uuid *key_hash, bool addressed = false);
+					 const void *payload, Size payload_size, const PushKey *key, bool addressed = false);
 
 /* The same for a frame that is ready. */
-void push_buffer_add_frame(BufferedPartition *partition, const core::Frame *frame, const core::Uuid *key_hash);
+void push_buffer_add_frame(BufferedPartition *partition, const core::Frame *frame, const PushKey *key);
 
 /* headers may be null. */
 inline void

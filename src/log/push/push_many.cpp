@@ -25,6 +25,7 @@ enum Argument : int
 	arg_dedup_keys,
 	arg_payloads,
 	arg_partition,
+	arg_dedup_window,
 };
 
 /* The dedup_keys of this many messages are looked up together. */
@@ -37,6 +38,7 @@ struct Batch
 	ArrayArgument headers;
 	ArrayArgument keys;
 	Name partition; /* of a message without one of its own */
+	uint32 window_ms;
 };
 
 /* Messages are pushed in order, and often have the partition and headers of the one before. */
@@ -58,6 +60,10 @@ batch_arguments(FunctionCallInfo fcinfo)
 	batch.headers = array_argument(fcinfo, arg_headers, "headers", &batch.contents);
 	batch.keys = array_argument(fcinfo, arg_dedup_keys, "dedup_keys", &batch.contents);
 	batch.partition = name_argument(fcinfo, arg_partition, "partition");
+	if (has_argument(fcinfo, arg_dedup_window))
+		batch.window_ms = (uint32) (interval_in_range(PG_GETARG_INTERVAL_P(arg_dedup_window), "dedup_window", 1000,
+													  max_dedup_window) /
+									1000);
 	return batch;
 }
 
@@ -80,8 +86,9 @@ aim_slice(const Batch *batch, PushProgress *progress, int first, std::span<Buffe
 			progress->target = push_target_beside(progress->target, partition_of(batch, i));
 		targets[n] = progress->target;
 		if (lookups != nullptr)
-			lookups[n] =
-				batch->keys.has(i) ? push_key(targets[n], name_element(&batch->keys, i, "dedup_key")) : KeyLookup{};
+			lookups[n] = batch->keys.has(i)
+							 ? push_key(targets[n], name_element(&batch->keys, i, "dedup_key"), batch->window_ms)
+							 : KeyLookup{};
 	}
 	if (lookups != nullptr)
 		dedup_look_up({lookups, targets.size()});
@@ -138,7 +145,7 @@ push_element(const Batch *batch, PushProgress *progress, int i, BufferedPartitio
 	frame.raw = content.raw;
 	frame.text = content.text;
 	frame.payload = content.bytes;
-	push_buffer_add_frame(target, &frame, key != nullptr ? &key->hash : nullptr);
+	push_buffer_add_frame(target, &frame, key != nullptr ? &key->key : nullptr);
 	return frame.message_id;
 }
 
@@ -147,7 +154,7 @@ push_element(const Batch *batch, PushProgress *progress, int i, BufferedPartitio
 QUEEN_FUNCTION(queen_push_many)
 QUEEN_FUNCTION(queen_check_push_many)
 
-/* queen.push_many(queue, messages text[], partitions, headers, dedup_keys, payloads bytea[], partition) returns uuid[] */
+/* queen.push_many(queue, messages text[], partitions, headers, dedup_keys, payloads, partition, dedup_window) */
 Datum
 queen_push_many(PG_FUNCTION_ARGS)
 {

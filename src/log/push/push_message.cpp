@@ -100,18 +100,18 @@ push_check_capture(BufferedQueue *queue)
 }
 
 KeyLookup
-push_key(const BufferedPartition *target, Name key)
+push_key(const BufferedPartition *target, Name key, uint32 window_ms)
 {
-	return {target, core::key_hash({(const uint8 *) key.data, (Size) key.size})};
+	return {target, {core::key_hash({(const uint8 *) key.data, (Size) key.size}), window_ms}};
 }
 
 bool
 push_is_duplicate(const KeyLookup *lookup, Name key, core::Uuid *earlier)
 {
 	const BufferedPartition *target = lookup->partition;
-	const core::Uuid *own = lookup->applies ? push_buffer_find_key(target, &lookup->hash) : nullptr;
+	const core::Uuid *own = lookup->applies ? push_buffer_find_key(target, &lookup->key.hash) : nullptr;
 
-	if (own == nullptr && !(lookup->applies && lookup->taken))
+	if (own == nullptr && !lookup->taken)
 		return false;
 
 	const KeyOwner owner = own != nullptr ? KeyOwner{*own, pushed_just_now} : lookup->owner;
@@ -125,13 +125,13 @@ push_is_duplicate(const KeyLookup *lookup, Name key, core::Uuid *earlier)
 
 core::Uuid
 push_message(BufferedPartition *target, uint64 ms, bool raw, const Jsonb *headers, const void *payload, Size size,
-			 const core::Uuid *key_hash, bool addressed)
+			 const PushKey *key, bool addressed)
 {
 	core::Uuid id;
 
 	message_check_printable({{(const uint8 *) payload, size}, value_form(raw)}, stored_value(headers));
 	id = message_id_mint(ms);
-	push_buffer_add(target, &id, raw, headers, payload, size, key_hash, addressed);
+	push_buffer_add(target, &id, raw, headers, payload, size, key, addressed);
 	return id;
 }
 

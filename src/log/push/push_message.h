@@ -33,7 +33,7 @@ BufferedPartition *push_target_of_capture(const pg_uuid_t *tenant, Name queue, N
 bool push_check_capture(BufferedQueue *queue);
 
 /* A dedup_key, ready for dedup_look_up. */
-KeyLookup push_key(const BufferedPartition *target, Name key);
+KeyLookup push_key(const BufferedPartition *target, Name key, uint32 window_ms = 0);
 
 /*
  * Was a key that has been looked up pushed before, in this transaction or by a committed one within the window? If so,
@@ -44,7 +44,7 @@ bool push_is_duplicate(const KeyLookup *lookup, Name key, core::Uuid *earlier);
 
 /* Buffer a message under a new id, as push_buffer_add does. Raises 54000 if it is too large. */
 core::Uuid push_message(BufferedPartition *target, uint64 ms, bool raw, const Jsonb *headers, const void *payload,
-						Size size, const core::Uuid *key_hash, bool addressed = false);
+						Size size, const PushKey *key, bool addressed = false);
 
 /* Call after pushing. If the commit's flush has already begun, no other will follow, so this writes at once. */
 void push_write_through();
