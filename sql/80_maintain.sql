@@ -21,7 +21,7 @@ CREATE PROCEDURE queen.erase(queue text, message_ids uuid[] DEFAULT queen.option
 	INOUT erased bigint DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_erase';
 COMMENT ON PROCEDURE queen.erase(text, uuid[], text, text, jsonb, jsonb, jsonpath, jsonb, bigint) IS
-'Erases the messages that meet all given criteria from a queue and from its timers, cron rules, dead letters and finished jobs, with their results and the errors of their attempts. Returns their number, counting each copy. Other messages keep their order and offsets. At least one criterion is required (22023).
+'Erases the messages that meet all given criteria from a queue and from its timers, cron rules, dead letters and finished jobs, with their results and the errors of their attempts. Returns their number, counting each copy. Other messages keep their order and offsets. At least one criterion is required (22023). If "containing" or "matching" would have to read an encrypted message, it erases the others that match, and raises 55000.
 
 message_ids also selects the copies of retried events. "partition" is for a log queue, "key" for a work queue, and the content filters are as in queen.list_jobs. Omit "erased", or in PL/pgSQL pass a variable. An unknown queue raises 42704, unless timers, dead letters or dropped messages have its name.
 

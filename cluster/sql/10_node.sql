@@ -210,6 +210,13 @@ RETURNS SETOF record LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog,
 	JOIN queen.queues q USING (queue_id) WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND g.name = consumer_group
 $$;
 
+CREATE FUNCTION queen_node.has_other_groups(queue text, consumer_group text)
+RETURNS boolean LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.check_right('queen.subscribe'), queen_node.check_scope(queue, consumer_group, 'queen.subscribe');
+	SELECT EXISTS (
+		SELECT FROM queen.queues q JOIN queen.log_groups g USING (queue_id) WHERE q.tenant = queen_node.session_tenant() AND q.name = queue AND g.name <> consumer_group)
+$$;
+
 -- Notes a group if this transaction has created it. In any case, no buckets arrive until the transaction ends.
 CREATE FUNCTION queen_node.note_latest(queue text, consumer_group text)
 RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$

@@ -6,7 +6,8 @@ CREATE PROCEDURE queen_node.erase(tenant uuid, queue text, message_ids uuid[], p
 LANGUAGE plpgsql AS $$
 BEGIN
 	PERFORM queen_node.enter(pg_catalog.current_setting('queen.node')::pg_catalog.int4, NULL, tenant, NULL);
-	CALL queen.erase(queue, message_ids, partition, key, containing, headers, matching, vars, erased);
+	CALL queen.erase(queue, queen.optional(message_ids), queen.optional(partition), queen.optional(key), queen.optional(containing), queen.optional(headers),
+		queen.optional(matching), vars, erased);
 	COMMIT;
 END
 $$;

@@ -40,6 +40,9 @@ BEGIN
 END
 $$;
 
+-- Of an error 55000: has queen refused the call itself? Otherwise the node is out of date, and the call may turn to others.
+CREATE FUNCTION queen_proxy.is_refusal(message text) RETURNS boolean LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_cluster_is_refusal';
+
 CREATE FUNCTION queen_proxy.check_writable(routine text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_cluster_check_writable';
 
 -- PL/Proxy reports all trouble with a connection as XX000. Returns if the error is of another kind.
@@ -83,7 +86,7 @@ $$;
 CREATE FUNCTION queen_proxy.is_packed(name text) RETURNS boolean LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_cluster_is_packed';
 
 -- source: what the node selects from, with the arguments as $1, $2, .... A call that changes nothing is repeated after a
--- broken connection, and allowed in a read-only transaction.
+-- broken connection, and allowed in a read-only transaction. A call named rehearse_NAME is rolled back on the node.
 CREATE FUNCTION queen_proxy.install_call(name text, arguments oidvector, source text, names text[], types regtype[], of_tenant boolean, changes boolean)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
 DECLARE
@@ -114,17 +117,24 @@ BEGIN
 		DECLARE
 			detail text;
 			hint text;
+			has_entered boolean;
 		BEGIN
 			PERFORM queen_node.%s;
+			has_entered := %s;
 			RETURN QUERY SELECT NULL::text[], %s FROM %s r (%s);
-		EXCEPTION WHEN OTHERS THEN
-			GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
-			failure := ARRAY[SQLSTATE, SQLERRM, detail, hint];
-			RETURN NEXT;
+			%s
+		EXCEPTION
+			WHEN SQLSTATE 'QN099' THEN
+				NULL;
+			WHEN OTHERS THEN
+				GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
+				-- errcode_refusal in src/routines.h
+				failure := ARRAY[CASE WHEN SQLSTATE = '55000' AND has_entered THEN 'QN055' ELSE SQLSTATE END, SQLERRM, detail, hint];
+				RETURN NEXT;
 		END
 		$$ $create$, signature,
 		CASE WHEN name IN ('read_standing', 'read_arrivals', 'note_epochs', 'repair') THEN 'check_identity(node)' ELSE 'enter(node, epoch, tenant, traceparent)' END,
-		columns.selected, source, columns.aliases);
+		of_tenant::text, columns.selected, source, columns.aliases, CASE WHEN name ~ '^rehearse_' THEN $$RAISE SQLSTATE 'QN099';$$ END);
 	EXECUTE format($create$
 		CREATE OR REPLACE FUNCTION queen_proxy.send_%s LANGUAGE plproxy AS $$
 			CLUSTER 'queen_cluster'; RUN ON node; TARGET queen_node.call_%s;
@@ -142,7 +152,7 @@ $$;
 -- queen_proxy.all_NAME(arguments) calls every node. It starts over if buckets were handed over meanwhile, so that it misses no
 -- partition; what it has changed by then still counts. A queue or group is unknown only if no node knows it.
 -- With goes_on, it leaves out the nodes that are away or out of date, and warns.
-CREATE FUNCTION queen_proxy.install_broadcast(routine regproc, changes boolean, goes_on boolean DEFAULT false)
+CREATE FUNCTION queen_proxy.install_broadcast(routine regproc, changes boolean, goes_on boolean DEFAULT false, prefix text DEFAULT '')
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
 BEGIN
 	EXECUTE (SELECT format($create$
@@ -173,7 +183,7 @@ BEGIN
 								END IF;
 							WHEN connection_exception OR object_not_in_prerequisite_state THEN
 								failed := failed + 1;
-								IF NOT %5$s OR unknown + failed = cardinality(nodes) THEN
+								IF NOT %5$s OR unknown + failed = cardinality(nodes) OR queen_proxy.is_refusal(SQLERRM) THEN
 									RAISE;
 								END IF;
 								PERFORM queen_proxy.leave_out(n, SQLSTATE, SQLERRM);
@@ -187,7 +197,7 @@ BEGIN
 				END;
 			END LOOP;
 		END
-		$$ $create$, proname, oidvectortypes(proargtypes), queen_proxy.install_parameters(1, pronargs, true), CASE WHEN changes THEN 'results' ELSE 'NULL' END,
+		$$ $create$, prefix || proname, oidvectortypes(proargtypes), queen_proxy.install_parameters(1, pronargs, true), CASE WHEN changes THEN 'results' ELSE 'NULL' END,
 		goes_on::text)
 	FROM pg_proc WHERE oid = routine);
 END
@@ -195,7 +205,7 @@ $install$;
 
 -- The calls of the outbox can be repeated, and their caller writes anyway.
 SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, of_tenant, changes) FROM (VALUES
-	(true, false, '{has_work, which_have_work, watch, read_group, accept_outbox}'::text[]),
+	(true, false, '{has_work, which_have_work, watch, read_group, has_other_groups, accept_outbox}'::text[]),
 	(true, true, '{confirm_group, settle_kind}'),
 	(false, false, '{read_map, read_standing, read_arrivals, set_application, forget_tokens, summary, count_leftovers, read_departure, undecided_arrivals,
 		count_hints}'),
@@ -205,5 +215,5 @@ SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, of_tenant,
 ) c (of_tenant, changes, names), unnest(names) name;
 SELECT queen_proxy.install_function('queen_internal.change_rights', false, true), queen_proxy.install_function('queen.list_grants', false, false);
 SELECT queen_proxy.install_broadcast('queen_node.read_group', false, true), queen_proxy.install_broadcast('queen_node.confirm_group', true, true);
-SELECT queen_proxy.install_broadcast('queen_node.forget_tokens', true);
+SELECT queen_proxy.install_broadcast('queen_node.has_other_groups', false, true), queen_proxy.install_broadcast('queen_node.forget_tokens', true);
 

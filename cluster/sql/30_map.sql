@@ -13,6 +13,7 @@
 --   streak        by a queue's bucket: how many pops in a row have returned messages
 --   taken_at      by a queue's bucket: the time of the last one
 --   introduced    by node: a hash of the role and the application_name that it was told last
+--   refusal       at index 0: a hash of the message with which queen last refused a call on a node (55000)
 
 CREATE TABLE queen_proxy.nodes (
 	number          integer     PRIMARY KEY CHECK (number BETWEEN 0 AND 255),

@@ -71,11 +71,24 @@ $$;
 CREATE FUNCTION queen_proxy.skip_node(failed integer, nodes integer[], state text, message text)
 RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-	IF failed >= cardinality(nodes) THEN
+	IF failed >= cardinality(nodes) OR queen_proxy.is_refusal(message) THEN
 		RETURN false;
 	END IF;
 	RAISE WARNING USING ERRCODE = state, MESSAGE = message, DETAIL = queen_proxy.with_reason('Its messages are delivered when it is back.', state);
 	RETURN true;
+END
+$$;
+
+-- A node lacks the group that a pop names (QN006). It gets the group if another node has it, or if it is the queue's first.
+CREATE FUNCTION queen_proxy.spread_group(queue text, consumer_group text)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF (SELECT bool_or(result) FROM queen_proxy.all_has_other_groups(queue, consumer_group)) AND NOT EXISTS (SELECT FROM queen_proxy.all_read_group(queue, consumer_group)) THEN
+		RAISE EXCEPTION 'queue "%" has no consumer group "%"', queue, consumer_group USING ERRCODE = 'undefined_object',
+			DETAIL = 'The queue has other groups, and a new one would get all its messages again.',
+			HINT = 'Pass the consumer_group that you mean, or create this one with queen_cluster.subscribe().';
+	END IF;
+	PERFORM queen_cluster.subscribe(queue, consumer_group);
 END
 $$;
 

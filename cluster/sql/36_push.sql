@@ -2,11 +2,12 @@
 
 SELECT queen_proxy.install_function('queen.push_many', true, true);
 
-CREATE FUNCTION queen_proxy.check_push_many(queue text, messages text[], partitions text[], headers text[], dedup_keys text[], payloads bytea[], partition text)
+CREATE FUNCTION queen_proxy.check_push_many(queue text, messages text[], partitions text[], headers text[], dedup_keys text[], payloads bytea[], partition text,
+	dedup_window interval)
 RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_check_push_many';
 
 CREATE FUNCTION queen_cluster.push_many(queue text, messages text[] DEFAULT NULL, partitions text[] DEFAULT NULL, headers text[] DEFAULT NULL,
-	dedup_keys text[] DEFAULT NULL, payloads bytea[] DEFAULT NULL, partition text DEFAULT 'Default')
+	dedup_keys text[] DEFAULT NULL, payloads bytea[] DEFAULT NULL, partition text DEFAULT 'Default', dedup_window interval DEFAULT NULL)
 RETURNS uuid[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	began timestamptz := clock_timestamp();
@@ -18,13 +19,13 @@ DECLARE
 BEGIN
 	-- No node may commit its part of an invalid batch, and an error must name the element by its place in the whole.
 	IF is_split THEN
-		PERFORM queen_proxy.check_push_many(queue, messages, partitions, headers, dedup_keys, payloads, partition);
+		PERFORM queen_proxy.check_push_many(queue, messages, partitions, headers, dedup_keys, payloads, partition, dedup_window);
 	END IF;
 	LOOP
 		BEGIN
 			IF NOT is_split THEN
 				RETURN (SELECT r.result FROM queen_proxy.push_many(queen_cluster.node_of(queue, partition),
-					queue, messages, partitions, headers, dedup_keys, payloads, partition) r);
+					queue, messages, partitions, headers, dedup_keys, payloads, partition, dedup_window) r);
 			END IF;
 			FOR part IN
 				WITH m AS (
@@ -38,7 +39,7 @@ BEGIN
 				FROM m JOIN owners o ON o.name = coalesce(m.name, partition) COLLATE "C" GROUP BY o.node ORDER BY o.node
 			LOOP
 				ids := ids || (SELECT r.result FROM queen_proxy.push_many(part.node,
-					queue, part.messages, part.partitions, part.headers, part.dedup_keys, part.payloads, partition) r);
+					queue, part.messages, part.partitions, part.headers, part.dedup_keys, part.payloads, partition, dedup_window) r);
 				places := places || part.places;
 			END LOOP;
 			RETURN ARRAY(SELECT u.id FROM unnest(ids, places) u (id, place) ORDER BY u.place);
@@ -47,7 +48,7 @@ BEGIN
 				PERFORM queen_proxy.await_move(began);
 			WHEN sqlclient_unable_to_establish_sqlconnection OR object_not_in_prerequisite_state THEN
 				-- that node has done nothing, and another one may be the right one
-				IF was_refused THEN
+				IF was_refused OR queen_proxy.is_refusal(SQLERRM) THEN
 					RAISE;
 				END IF;
 				was_refused := true;

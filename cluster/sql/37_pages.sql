@@ -34,20 +34,12 @@ $$;
 CREATE FUNCTION queen_proxy.position_of(node integer, own text) RETURNS jsonb
 RETURN jsonb_build_array(queen_proxy.recall('epoch', node), own);
 
--- Is row n of a merged list within max_rows? For the default, 100, the nodes are asked for one more, which is reported.
-CREATE FUNCTION queen_proxy.is_listed(n bigint, max_rows integer)
-RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-	IF max_rows = 100 AND n = 101 THEN
-		RAISE NOTICE 'the list stopped after 100 rows, the default of max_rows' USING HINT = 'A WHERE clause sees only these. Pass a larger max_rows.';
-	END IF;
-	RETURN n <= max_rows;
-END
-$$;
+-- The LIMIT of a merged list. With 0 or less, the nodes would not be asked, and they check the argument.
+CREATE FUNCTION queen_proxy.row_limit(max_rows integer) RETURNS integer IMMUTABLE STRICT RETURN greatest(max_rows, 1);
 
 -- The arrays describe the merged rows of all nodes; stops are those with which a node has stopped early. Returns the rows that make the page.
 -- It ends at the first stop, since that node may have rows that belong before all later ones.
-CREATE FUNCTION queen_proxy.cut_page(after text, max_rows integer, warns boolean, nodes integer[], positions text[], stops boolean[],
+CREATE FUNCTION queen_proxy.cut_page(after text, max_rows integer, nodes integer[], positions text[], stops boolean[],
 	OUT n bigint, OUT resume_after text)
 RETURNS SETOF record LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -57,7 +49,7 @@ DECLARE
 	r record;
 BEGIN
 	FOR r IN SELECT * FROM unnest(nodes, positions, stops) WITH ORDINALITY u (node, own, is_stop, n) LOOP
-		EXIT WHEN stop IS NULL AND r.n > max_rows AND NOT (warns AND queen_proxy.is_listed(r.n, max_rows));
+		EXIT WHEN stop IS NULL AND r.n > max_rows;
 		IF r.is_stop THEN
 			stop := coalesce(stop, r.n);
 		ELSIF stop IS NOT NULL AND r.node <> ALL (behind) THEN

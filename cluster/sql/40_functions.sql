@@ -8,8 +8,7 @@
 --   find     to each node in turn, until one has the job; how: the condition for its row
 --   read     to all nodes; how: the query that merges their rows, which are %2$s, with the columns %1$s
 --   change   the same
---   list     to all nodes, for a function whose last argument is max_rows; how: the order of the rows
---   page     the same for a function with after and resume_after (37_pages.sql)
+--   page     to all nodes, for a function with after and resume_after (37_pages.sql); how: the order of the rows
 --   split    each element of an array to its node; how: the query that merges the rows of queen_proxy.each_NAME
 --   local    reads only its arguments, and so runs on the proxy
 --   refuse   raises an error; how: its hint
@@ -53,6 +52,8 @@ DECLARE
 	-- Without a node, these could only return a wrong number, or leave the nodes with different queues or positions.
 	need_all CONSTANT text[] := '{create_queue, configure, configure_key, drop_queue, purge_queue, drop_handler, unsubscribe, seek, seek_to_time, seek_to_end,
 		retry_blocked, cancel_prefix, cancel_jobs, delete_dead, count_timers, count_jobs, next_timer, verify}';
+	-- A node may refuse these for the state of its partitions, unless this argument is true.
+	consents CONSTANT jsonb := '{"seek": "allow_gap", "seek_to_time": "allow_gap", "retry_dead": "out_of_order"}';
 	spread_queue CONSTANT text := 'SELECT queen_proxy.spread_queue($1); ';
 	f record;
 	arguments text;
@@ -61,7 +62,8 @@ DECLARE
 	body text;
 BEGIN
 	FOR f IN
-		SELECT l.routine AS name, p.oid::regproc AS routine, p.pronargs, p.proargtypes, p.proretset, p.prokind, r.route, r.how, c.names, s.source
+		SELECT l.routine AS name, p.oid::regproc AS routine, p.pronargs, p.proargtypes, p.proretset, p.prokind, r.route, r.how, c.names, c.types,
+			coalesce(s.source, format('queen.%s(%s)', l.routine, queen_proxy.install_parameters(1, p.pronargs))) AS source
 		FROM queen.list_rights() l JOIN pg_proc p ON p.proname = l.routine AND p.pronamespace = 'queen'::regnamespace
 		CROSS JOIN queen_proxy.install_columns(p.oid) c
 		LEFT JOIN (VALUES
@@ -111,10 +113,10 @@ BEGIN
 			('{pause_cron, resume_cron}', 'change', $$
 				SELECT result FROM (SELECT result FROM %2$s ORDER BY result = 'absent' LIMIT 1) v
 				WHERE CASE result WHEN 'absent' THEN NOT queen_proxy.check_none_left_out() ELSE true END$$),
-			('{list_cron_runs}', 'read', all_rows || ' ORDER BY r.due_at DESC LIMIT greatest(max_rows, 1)'),
+			('{list_cron_runs}', 'read', all_rows || ' ORDER BY r.due_at DESC LIMIT queen_proxy.row_limit(max_rows)'),
 			('{cancel_prefix, cancel_jobs, retry_blocked}', 'change', total),
 			('{delete_dead}', 'change', oldest_dead || $$dead_ids, queen_proxy.recall('epoch', s.node))) r$$),
-			('{retry_dead}', 'change', oldest_dead || $$to_group_only, delay, dead_ids, queen_proxy.recall('epoch', s.node))) r$$),
+			('{retry_dead}', 'change', oldest_dead || $$to_group_only, delay, dead_ids, out_of_order, queen_proxy.recall('epoch', s.node))) r$$),
 			('{cancel, unschedule_cron}', 'change', verdict),
 			-- a repeated seek counts the same partitions again
 			('{seek, seek_to_time, seek_to_end, count_timers}', 'read', total),
@@ -125,10 +127,10 @@ BEGIN
 				SELECT f.* FROM (SELECT CASE WHEN EXISTS (TABLE found) THEN true ELSE queen_proxy.check_none_left_out() END OFFSET 0) c (is_found)
 				LEFT JOIN found f ON true WHERE c.is_found$$),
 			('{verify}', 'read', $$SELECT queen_proxy.check_writable('verify') WHERE repair; SELECT 'node ' || node || ': ' || item, object, problem, repaired FROM %2$s$$),
-			('{list_blocked}', 'read', all_rows || ' ORDER BY r.partition COLLATE "C" LIMIT greatest(max_rows, 1)'),
-			('{list_limit_stats}', 'read', all_rows || ' ORDER BY r.key IS NOT NULL, r.at_limit IS NULL, node LIMIT greatest(max_rows, 1)'),
+			('{list_blocked}', 'read', all_rows || ' ORDER BY r.partition COLLATE "C" LIMIT queen_proxy.row_limit(max_rows)'),
+			('{list_limit_stats}', 'read', all_rows || ' ORDER BY r.key IS NOT NULL, r.at_limit IS NULL, node LIMIT queen_proxy.row_limit(max_rows)'),
 			('{status, list_problems, list_queue_stats, sum_queue_stats}', 'read', 'SELECT * FROM queen_proxy.merge_%3$s(%4$s)'),
-			('{list_timers, list_cron_rules}', 'list', 'timer_key COLLATE "C"'),
+			('{list_timers, list_cron_rules}', 'read', all_rows || ' ORDER BY r.timer_key COLLATE "C" LIMIT queen_proxy.row_limit(max_rows)'),
 			('{deleted_until}', 'read', 'SELECT max(result) FROM %2$s'),
 			('{next_timer}', 'read', 'SELECT min(result) FROM %2$s'),
 			('{search_dead}', 'page', 'r.dead_at'),
@@ -153,7 +155,7 @@ BEGIN
 				places AS (SELECT cause, row_number() OVER (ORDER BY sum(count) DESC, cause COLLATE "C") AS place FROM r WHERE cause IS NOT NULL GROUP BY 1)
 				(SELECT p.cause, sum(count)::bigint, min(first_dead_at), max(last_dead_at), (array_agg(example_dead_id * 256 + node ORDER BY last_dead_at DESC, node))[1],
 					(array_agg(example_message_id ORDER BY last_dead_at DESC, node))[1], (array_agg(example_error ORDER BY last_dead_at DESC, node))[1], NULL
-				FROM r LEFT JOIN places p ON p.cause = r.cause AND p.place <= max_rows WHERE resume_after IS NULL GROUP BY p.cause, p.place ORDER BY p.place)
+				FROM r LEFT JOIN places p ON p.cause = r.cause AND (p.place <= max_rows) IS NOT FALSE WHERE resume_after IS NULL GROUP BY p.cause, p.place ORDER BY p.place)
 				UNION ALL
 				SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, jsonb_object_agg(node, queen_proxy.position_of(node, resume_after))::text
 				FROM r WHERE resume_after IS NOT NULL HAVING count(*) > 0$$),
@@ -161,7 +163,7 @@ BEGIN
 				WITH r AS (SELECT * FROM %2$s),
 				summed AS (SELECT *, sum(count) OVER (PARTITION BY r.type, cause) AS total FROM r WHERE resume_after IS NULL),
 				ranked AS (SELECT *, dense_rank() OVER (ORDER BY cause IS NULL, total DESC, cause COLLATE "C", s.type COLLATE "C" NULLS FIRST) AS rank FROM summed s),
-				placed AS (SELECT *, CASE WHEN cause IS NOT NULL AND rank <= max_rows THEN rank END AS place FROM ranked)
+				placed AS (SELECT *, CASE WHEN cause IS NOT NULL AND (rank <= max_rows) IS NOT FALSE THEN rank END AS place FROM ranked)
 				(SELECT min(p.type) FILTER (WHERE place > 0), min(cause) FILTER (WHERE place > 0), sum(count)::bigint, min(first_failed_at), max(last_failed_at),
 					min(next_run_at), (array_agg(example_message_id ORDER BY last_failed_at DESC NULLS LAST, example_message_id))[1],
 					(array_agg(example_error ORDER BY last_failed_at DESC NULLS LAST, example_message_id))[1], NULL
@@ -171,9 +173,9 @@ BEGIN
 				FROM r WHERE resume_after IS NOT NULL HAVING count(*) > 0$$),
 			-- LIMIT 0 would not ask the nodes, which check the argument
 			('{hotlist_candidates}', 'read', all_rows || ' ORDER BY ready_age DESC LIMIT greatest($3, 1)'),
-			('{list_partitions}', 'read', all_rows || ' ORDER BY r.partition COLLATE "C" LIMIT greatest(max_rows, 1)'),
+			('{list_partitions}', 'read', all_rows || ' ORDER BY r.partition COLLATE "C" LIMIT queen_proxy.row_limit(max_rows)'),
 			('{list_key_limits}', 'read', $$
-				SELECT DISTINCT ON (r.key COLLATE "C") %s FROM %s ORDER BY r.key COLLATE "C", changed_at DESC LIMIT greatest(max_rows, 1)$$),
+				SELECT DISTINCT ON (r.key COLLATE "C") %s FROM %s ORDER BY r.key COLLATE "C", changed_at DESC LIMIT queen_proxy.row_limit(max_rows)$$),
 			-- a node that no worker has reached yet lacks the library's layer
 			('{list_options}', 'read', $$SELECT DISTINCT ON (r.name) %s FROM %s ORDER BY r.name, r.source = 'server', node$$),
 			('{count_jobs}', 'read', $$
@@ -221,10 +223,10 @@ BEGIN
 			('list_jobs', 'queen.list_jobs($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node), $14, $15)'),
 			('list_messages', 'queen.list_messages($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, queen_node.own_position($12, node), $13)'),
 			('follow', 'queen.follow($1, $2, $3, $4, $5, $6, queen_node.follower_position($7, node), $8, $9)'),
-			('search_dead', 'queen.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node), $14 + ($14 = 100)::integer, $15,
+			('search_dead', 'queen.search_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, queen_node.own_position($13, node), $14, $15,
 				queen_node.own_dead_ids($16, node))'),
-			('retry_dead', 'queen.retry_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, queen_node.own_dead_ids($16, node))'),
-			('delete_dead', 'queen.delete_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, queen_node.own_dead_ids($14, node))'),
+			('retry_dead', 'queen.retry_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, queen.optional(queen_node.own_dead_ids($16, node)), $17)'),
+			('delete_dead', 'queen.delete_dead($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, queen.optional(queen_node.own_dead_ids($14, node)))'),
 			-- all causes, since one that is rare here may be frequent elsewhere; a node without a position has finished counting
 			('list_dead_causes', '(SELECT c.* FROM queen_node.own_position($13, node) own,
 				queen.list_dead_causes($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, own, CASE WHEN $14 > 0 THEN 2147483647 ELSE $14 END, $15) c
@@ -252,8 +254,12 @@ BEGIN
 				'Raises an error (0A000). ' || f.how);
 			CONTINUE;
 		END IF;
+		-- the proxy has refused the nulls that its caller passed (src/filters.h), so the others stand for omitted arguments
+		IF f.name = 'unsubscribe' OR pg_get_function_arguments(f.routine) LIKE '%queen.optional(%' THEN
+			f.source := regexp_replace(f.source, '\$\d+', 'queen.optional(\&)', 'g');
+		END IF;
 		PERFORM queen_proxy.install_function(f.routine, f.name NOT IN ('verify', 'has_right'),
-			f.name ~ '^seek' OR f.route NOT IN ('read', 'list', 'page') AND f.name NOT IN ('peek', 'get_job'), f.source);
+			f.name ~ '^seek' OR f.route NOT IN ('read', 'page') AND f.name NOT IN ('peek', 'get_job'), f.source);
 		arguments := queen_proxy.install_parameters(1, f.pronargs);
 		columns := (SELECT string_agg(CASE c WHEN 'dead_id' THEN 'r.dead_id * 256 + r.node' ELSE format('r.%I', c) END, ', ') FROM unnest(f.names) c);
 		-- peek, skip and enqueue do not check a bucket, so the node checks that the whole map is current
@@ -282,7 +288,7 @@ BEGIN
 								PERFORM queen_proxy.await_move(began);
 							WHEN sqlclient_unable_to_establish_sqlconnection OR object_not_in_prerequisite_state THEN
 								-- the node has done nothing, and another one may be the right one
-								IF n = ANY (refusers) THEN
+								IF n = ANY (refusers) OR queen_proxy.is_refusal(SQLERRM) THEN
 									RAISE;
 								END IF;
 								refusers := refusers || n;
@@ -325,7 +331,7 @@ BEGIN
 								END IF;
 							EXCEPTION
 								WHEN SQLSTATE 'QN006' THEN
-									PERFORM queen_cluster.subscribe(queue, group_name);
+									PERFORM queen_proxy.spread_group(queue, group_name);
 									CONTINUE rounds;
 								WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
 									PERFORM queen_proxy.check_writable(%L);
@@ -384,10 +390,13 @@ BEGIN
 								EXCEPTION
 									WHEN undefined_object THEN
 										unknown := unknown + 1;
-										IF unknown = cardinality(nodes) THEN
+										IF unknown = cardinality(nodes) AND is_checked THEN
 											RAISE;
 										END IF;
 									WHEN connection_exception OR object_not_in_prerequisite_state OR read_only_sql_transaction THEN
+										IF queen_proxy.is_refusal(SQLERRM) THEN
+											RAISE;
+										END IF;
 										GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT;
 										failure := coalesce(failure, ARRAY[SQLSTATE, SQLERRM, detail, hint]);
 								END;
@@ -408,10 +417,13 @@ BEGIN
 			PERFORM queen_proxy.install_broadcast(f.routine, f.route = 'change', f.name <> ALL (need_all));
 			body := concat(CASE f.route WHEN 'change' THEN format('SELECT queen_proxy.check_writable(%L); ', f.name) END,
 				format(f.how, columns, format('queen_proxy.all_%s(%s) r', f.name, arguments), f.name, arguments));
-		WHEN 'list' THEN
-			PERFORM queen_proxy.install_broadcast(f.routine, false, true);
-			body := format('SELECT %s FROM (SELECT *, row_number() OVER (ORDER BY %s) AS n FROM queen_proxy.all_%s(%s + (max_rows = 100)::integer)) r '
-				'WHERE queen_proxy.is_listed(n, max_rows) ORDER BY n', columns, f.how, f.name, arguments);
+			-- each node commits by itself, so none may begin before all have tried the call and not refused it
+			IF consents ? f.name THEN
+				PERFORM queen_proxy.install_call('rehearse_' || f.name, f.proargtypes, f.source, f.names, f.types, true, true);
+				PERFORM queen_proxy.install_broadcast(f.routine, false, f.name <> ALL (need_all), 'rehearse_');
+				body := format('SELECT (%s) WHERE NOT %s; %s', format(f.how, columns, format('queen_proxy.all_rehearse_%s(%s) r', f.name, arguments), 'rehearse_' || f.name),
+					consents ->> f.name, body);
+			END IF;
 		WHEN 'page' THEN
 			PERFORM queen_proxy.install_broadcast(f.routine, false, true);
 			-- no row overtakes an earlier one of its node, whose position would skip it
@@ -423,8 +435,8 @@ BEGIN
 					SELECT *, row_number() OVER (ORDER BY reach NULLS FIRST, ordinality) AS n
 					FROM (SELECT *, max(rank) OVER (PARTITION BY node ORDER BY ordinality) AS reach FROM ranked) s)
 				SELECT %s FROM (SELECT array_agg(node ORDER BY n), array_agg(resume_after ORDER BY n), array_agg(rank IS NULL ORDER BY n) FROM merged) a (nodes, positions, stops),
-					queen_proxy.cut_page(after, max_rows, %L, a.nodes, a.positions, a.stops) p JOIN merged r USING (n) ORDER BY n$$,
-				f.how, f.name, arguments, replace(columns, 'r.resume_after', 'p.resume_after'), f.name = 'search_dead');
+					queen_proxy.cut_page(after, max_rows, a.nodes, a.positions, a.stops) p JOIN merged r USING (n) ORDER BY n$$,
+				f.how, f.name, arguments, replace(columns, 'r.resume_after', 'p.resume_after'));
 		WHEN 'split' THEN
 			-- a node that fails must not cost the leases on the others, so its error is raised last
 			EXECUTE format($create$
@@ -455,7 +467,7 @@ BEGIN
 
 		EXECUTE format('CREATE OR REPLACE FUNCTION queen_cluster.%s(%s) RETURNS %s LANGUAGE %s SET search_path = pg_catalog, pg_temp AS %L',
 			f.name, pg_get_function_arguments(f.routine), pg_get_function_result(f.routine),
-			CASE WHEN f.route IN ('read', 'change', 'list', 'page', 'split') THEN 'sql' ELSE 'plpgsql' END, body);
+			CASE WHEN f.route IN ('read', 'change', 'page', 'split') THEN 'sql' ELSE 'plpgsql' END, body);
 		EXECUTE format('COMMENT ON FUNCTION queen_cluster.%s IS %L', f.name, format('Calls queen.%s on %s, in a transaction of its own.', f.name,
 			CASE f.route WHEN 'key' THEN 'the node of the partition' WHEN 'token' THEN 'the node of the ' || f.how WHEN 'spread' THEN 'one of the nodes'
 				WHEN 'take' THEN 'the next node that has messages' WHEN 'find' THEN 'the node that has the job'

@@ -40,7 +40,7 @@ END
 $$;
 
 CREATE FUNCTION queen_proxy.check_job(queue text, message jsonb, priority text, ttl interval, headers jsonb, delay interval, deliver_at timestamptz,
-	key text, dedup_key text, on_duplicate text)
+	key text, dedup_key text, on_duplicate text, type text, max_attempts integer, dedup_window interval)
 RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_check_job';
 CREATE FUNCTION queen_proxy.check_message(message jsonb, headers jsonb) RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_check_message';
 CREATE FUNCTION queen_proxy.wake_forwarder() RETURNS void LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wake_forwarder';
@@ -72,10 +72,12 @@ COMMENT ON FUNCTION queen_cluster.push_outbox(text, jsonb, text, jsonb) IS
 'Stores a message on the proxy, in the caller''s transaction. After the commit it is pushed to its node exactly once, with the caller''s role and tenant.';
 
 CREATE FUNCTION queen_cluster.enqueue_outbox(queue text, message jsonb, priority text DEFAULT 'medium', ttl interval DEFAULT NULL, headers jsonb DEFAULT NULL,
-	delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, key text DEFAULT NULL, dedup_key text DEFAULT NULL, on_duplicate text DEFAULT 'drop')
+	delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, key text DEFAULT NULL, dedup_key text DEFAULT NULL, on_duplicate text DEFAULT 'drop',
+	type text DEFAULT NULL, max_attempts integer DEFAULT NULL, dedup_window interval DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-	PERFORM queen_proxy.check_job(queue, message, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate), queen_proxy.node_numbers();
+	PERFORM queen_proxy.check_job(queue, message, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate, type, max_attempts, dedup_window),
+		queen_proxy.node_numbers();
 	IF on_duplicate = 'error' THEN
 		RAISE EXCEPTION 'on_duplicate "error" is not supported in the outbox' USING ERRCODE = 'feature_not_supported',
 			DETAIL = 'A duplicate is found only after the commit.', HINT = 'Use "drop" or "replace", or call queen_cluster.enqueue().';
@@ -85,7 +87,8 @@ BEGIN
 	INSERT INTO queen_cluster.outbox (queue, partition, message, headers, job) VALUES (queue,
 		CASE num_nonnulls(deliver_at, key, dedup_key, headers -> 'queen_key') WHEN 0 THEN to_hex(floor(random() * 65536)::integer) ELSE 'Default' END,
 		message, queen_proxy.with_trace(headers), jsonb_strip_nulls(jsonb_build_object('priority', priority, 'ttl', extract(epoch FROM ttl),
-			'deliver_at', deliver_at, 'key', key, 'dedup_key', dedup_key, 'on_duplicate', on_duplicate)));
+			'deliver_at', deliver_at, 'key', key, 'dedup_key', dedup_key, 'on_duplicate', on_duplicate, 'type', type, 'max_attempts', max_attempts,
+			'dedup_window', extract(epoch FROM dedup_window))));
 	PERFORM queen_proxy.wake_forwarder();
 END
 $$;
@@ -145,12 +148,12 @@ $$;
 COMMENT ON FUNCTION queen_cluster.count_outbox() IS
 'Returns what waits in the outbox, by queue and role. failed counts the messages that wait because of an error. Members of pg_monitor see all tenants; admins and readers see their queues.';
 
-CREATE FUNCTION queen_cluster.list_outbox(queue text, after_id bigint DEFAULT NULL, max_rows integer DEFAULT 100)
+CREATE FUNCTION queen_cluster.list_outbox(queue text, after_id bigint DEFAULT NULL, max_rows integer DEFAULT NULL)
 RETURNS TABLE (id bigint, role name, partition text, message jsonb, headers jsonb, job jsonb, created_at timestamptz, retry_at timestamptz, last_error text)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 	SELECT queen_cluster.bucket($1);
 	SELECT queen_proxy.check_manages($1) WHERE NOT queen_proxy.manages($1, queen_proxy.caller_grants('{reader}'));
-	SELECT queen_proxy.check_max_rows(max_rows);
+	SELECT queen_proxy.check_max_rows(max_rows) WHERE max_rows IS NOT NULL;
 	SELECT id, role, CASE WHEN job IS NULL THEN partition END, message, headers, job, created_at, retry_at,
 		coalesce(last_error, (SELECT queen_proxy.bucket_errors())[queen_cluster.bucket(queue, partition) + 1])
 	FROM queen_cluster.outbox WHERE tenant = (SELECT queen_proxy.tenant(true)) AND queue = $1 AND id > coalesce(after_id, 0) ORDER BY id LIMIT max_rows

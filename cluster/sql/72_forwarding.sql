@@ -136,7 +136,10 @@ BEGIN
 		EXCEPTION WHEN OTHERS THEN
 			GET STACKED DIAGNOSTICS state = RETURNED_SQLSTATE, error = MESSAGE_TEXT, detail = PG_EXCEPTION_DETAIL;
 		END;
-		IF state IN ('08001', '08006', '55000', 'QN005') THEN
+		IF queen_proxy.is_refusal(error) THEN
+			-- as for any invalid message, the others of its batch go on
+			state := '22000';
+		ELSIF state IN ('08001', '08006', '55000', 'QN005') THEN
 			BEGIN
 				SELECT * INTO map FROM queen_proxy.read_map(node);
 			EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN

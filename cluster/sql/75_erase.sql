@@ -8,18 +8,24 @@ RETURNS bigint LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_erase_on';
 CREATE FUNCTION queen_proxy.erase_outbox(queue text, partition text, key text, containing jsonb, headers jsonb, matching jsonpath, vars jsonb)
 RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_proxy.check_manages($1) WHERE EXISTS (SELECT FROM queen_cluster.outbox o WHERE o.tenant = (SELECT queen_proxy.tenant(true)) AND o.queue = $1);
-	WITH gone AS (
-		DELETE FROM queen_cluster.outbox o
+	WITH candidates AS (
+		SELECT o.id, o.message, w.headers, ($4 IS NOT NULL OR $6::text ~ '\$(?!")') AND o.message @? 'strict $.queen_codec' AS is_unreadable
+		-- a type that was passed as an argument becomes a header on the node
+		FROM queen_cluster.outbox o,
+			LATERAL (SELECT CASE WHEN o.job ? 'type' THEN coalesce(o.headers, '{}') || jsonb_build_object('queen_type', o.job -> 'type') ELSE o.headers END) w (headers)
 		WHERE (SELECT queen_proxy.manages($1, queen_proxy.admin_grants())) AND o.tenant = (SELECT queen_proxy.tenant(true)) AND o.queue = $1
 			AND ($2 IS NULL OR o.job IS NULL AND o.partition = $2)
 			AND ($3 IS NULL OR o.job IS NOT NULL AND coalesce(o.job ->> 'key', o.headers ->> 'queen_key') = $3)
-			AND ($4 IS NULL OR o.message @> $4)
 			-- as in src/message/filter.cpp, for a message that has no id yet
 			AND ($5 IS NULL OR CASE WHEN $5 -> 'queen_type' = 'false' OR queen.job_type(NULL, $5) IS NOT NULL
-				THEN queen.job_type(o.message, o.headers) IS NOT DISTINCT FROM queen.job_type(NULL, $5) AND coalesce(o.headers, '{}') @> ($5 - 'queen_type')
-				ELSE o.headers @> $5 END)
-			AND ($6 IS NULL OR jsonb_path_match(o.message, $6,
-				jsonb_build_object('queen_type', queen.job_type(o.message, o.headers), 'queen_id', NULL) || coalesce($7, '{}'), true))
+				THEN queen.job_type(o.message, w.headers) IS NOT DISTINCT FROM queen.job_type(NULL, $5) AND coalesce(w.headers, '{}') @> ($5 - 'queen_type')
+				ELSE w.headers @> $5 END)),
+	gone AS (
+		DELETE FROM queen_cluster.outbox o USING candidates c WHERE o.id = c.id AND CASE
+			WHEN c.is_unreadable THEN queen_proxy.raise_failure(ARRAY['55000', format('could not test row %s of the outbox: it is encrypted', c.id), '',
+				'Select encrypted messages by key, partition or headers.'])
+			ELSE ($4 IS NULL OR c.message @> $4) AND ($6 IS NULL OR jsonb_path_match(c.message, $6,
+				jsonb_build_object('queen_type', queen.job_type(c.message, c.headers), 'queen_id', NULL) || coalesce($7, '{}'), true)) END
 		RETURNING 1)
 	SELECT queen_proxy.audit_outbox(coalesce($1, ''), count(*)) FROM gone
 $$;
@@ -41,8 +47,9 @@ BEGIN
 END
 $$;
 
-CREATE PROCEDURE queen_cluster.erase(queue text, message_ids uuid[] DEFAULT NULL, partition text DEFAULT NULL, key text DEFAULT NULL,
-	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL, INOUT erased bigint DEFAULT NULL)
+CREATE PROCEDURE queen_cluster.erase(queue text, message_ids uuid[] DEFAULT queen.optional(NULL::uuid[]), partition text DEFAULT queen.optional(NULL::text),
+	key text DEFAULT queen.optional(NULL::text), containing jsonb DEFAULT queen.optional(NULL::jsonb), headers jsonb DEFAULT queen.optional(NULL::jsonb),
+	matching jsonpath DEFAULT queen.optional(NULL::jsonpath), vars jsonb DEFAULT NULL, INOUT erased bigint DEFAULT NULL)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	epochs bigint[];

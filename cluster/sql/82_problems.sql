@@ -63,7 +63,7 @@ BEGIN
 				SELECT 'warning', 'queue_differs', queen_proxy.tenant(true), q.queue, NULL::timestamptz, format('queue "%s" is not the same on all nodes', q.queue),
 					string_agg(format('Node %s has a %s%s queue.', q.node, CASE WHEN q.paused THEN 'paused ' END, q.kind), ' ' ORDER BY q.node),
 					CASE count(DISTINCT q.kind) WHEN 1 THEN 'Repeat queen_cluster.pause() or resume().' ELSE 'Call queen.drop_queue() on the nodes that have the wrong kind.' END
-				FROM queen_proxy.all_list_queue_stats(NULL, NULL, 'name', false, NULL, 2147483647) q GROUP BY q.queue HAVING count(DISTINCT (q.kind, q.paused)) > 1;
+				FROM queen_proxy.all_list_queue_stats(NULL, NULL, 'name', false, NULL, NULL) q GROUP BY q.queue HAVING count(DISTINCT (q.kind, q.paused)) > 1;
 		EXCEPTION WHEN insufficient_privilege OR object_not_in_prerequisite_state THEN
 			RAISE DEBUG 'the queues are not compared: %', SQLERRM;
 		END;
@@ -98,7 +98,7 @@ RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 			regexp_replace(hint, $r$\mqueen\.(?=list_|configure|unsubscribe|resume|skip|extend_all|change_visibility|status|run_job|grant_|(?:declare|drop)_handler|retry_blocked|(?:retry|delete)_dead)(?=(?:[^']*'[^']*')*[^']*$)$r$,
 				'queen_cluster.', 'g')
 		FROM theirs) p
-	ORDER BY array_position('{critical, warning}', severity), queue COLLATE "C" NULLS FIRST, code, message COLLATE "C" LIMIT greatest(max_rows, 1)
+	ORDER BY array_position('{critical, warning}', severity), queue COLLATE "C" NULLS FIRST, code, message COLLATE "C" LIMIT queen_proxy.row_limit(max_rows)
 $$;
 
 -- The order of the sums cannot be told from a page of each node, so all queues are read. A consumer attends every node, and counts once.
@@ -115,14 +115,14 @@ RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 		SELECT queue, min(kind), bool_or(paused), max(consumers) AS consumers, sum(ready)::bigint AS ready, sum(blocked)::bigint AS blocked, sum(in_flight)::bigint,
 			sum(scheduled)::bigint, sum(running)::bigint, sum(retrying)::bigint, sum(dead)::bigint AS dead, sum(messages)::bigint, sum(partitions)::bigint,
 			max(consumer_groups), max(oldest_ready_age) AS age, sum(added_rate) AS added, sum(completed_rate) AS completed, sum(failed_rate), min(collected_at)
-		FROM queen_proxy.all_list_queue_stats(of_queue, search, order_by, unattended <> unattended, NULL, CASE WHEN max_rows > 0 THEN 2147483647 ELSE max_rows END)
+		FROM queen_proxy.all_list_queue_stats(of_queue, search, order_by, unattended <> unattended, NULL, CASE WHEN max_rows < 1 THEN max_rows END)
 		GROUP BY queue)
 	SELECT s.*, concat_ws(':', order_by, weight, s.queue)
 	FROM sums s, greatest(0, CASE order_by WHEN 'backlog' THEN s.ready + coalesce(s.blocked, 0) WHEN 'dead' THEN s.dead WHEN 'age' THEN (age * 1000)::bigint
 		WHEN 'rate' THEN (greatest(added, completed) * 1000)::bigint END) weight
 	WHERE (unattended IS NOT TRUE OR s.ready > 0 AND s.consumers = 0)
 		AND (after IS NULL OR (-weight, s.queue COLLATE "C") > (-substring(after FROM '^\w+:(\d{1,18}):')::bigint, substring(after FROM '^\w+:\d+:(.*)')))
-	ORDER BY weight DESC, s.queue COLLATE "C" LIMIT greatest(max_rows, 1)
+	ORDER BY weight DESC, s.queue COLLATE "C" LIMIT queen_proxy.row_limit(max_rows)
 $$;
 
 CREATE FUNCTION queen_proxy.merge_sum_queue_stats(OUT queues bigint, OUT paused bigint, OUT unattended bigint, OUT consumers bigint, OUT ready bigint,

@@ -9,8 +9,7 @@ BEGIN
 			push, push_batch, push_bytes, push_many, enqueue, enqueue_bytes, enqueue_batch, enqueue_array, pop, pop_many, dequeue, dequeue_many,
 			ack, ack_all, nack, extend, extend_all, release, release_all,
 			change_visibility, complete, complete_batch, fail, postpone, requeue, requeue_batch, retry,
-			cancel_jobs, delete_dead, erase, list_problems, list_queue_stats, retry_dead, run_job, seek, seek_to_end, seek_to_time, skip,
-			dismiss_problem, stat_history, stat_job_types, throughput, unsubscribe}')
+			cancel_jobs, delete_dead, dismiss_problem, erase, pause, resume, retry_dead, run_job, seek, seek_to_end, seek_to_time, skip, unsubscribe}')
 	LOOP
 		EXECUTE regexp_replace(pg_get_functiondef(f.oid), 'queen_cluster\.', 'queen_proxy.route_');
 		EXECUTE format('CREATE OR REPLACE %s queen_cluster.%s(%s) %s LANGUAGE C AS %L, %L',

@@ -87,7 +87,7 @@ BEGIN
 			UNION ALL
 			SELECT p.oid, 'ROUTINE', p.oid::regprocedure::text, coalesce(p.proacl, acldefault('f', p.proowner)), CASE s.nspname
 				WHEN 'queen_node' THEN p.proname ~ '^call_' OR p.proname = ANY (
-					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, summary, own_dead_ids,
+					'{enter, has_work, read_map, read_group, has_other_groups, subscribe, note_latest, confirm_group, confirmed_group, summary, own_dead_ids,
 					which_have_work, set_application, read_position, own_position, follower_position, serve, settle_kind, check_identity, read_standing,
 					serve_value, claim_tokens, accept_outbox, erase, delete_copies, watch, count_hints, declare_handler, try_handler}')
 				ELSE p.proname !~ '^(grant|revoke)_' AND p.proname <> ALL (

@@ -78,6 +78,12 @@ issuer_of(std::span<const pg_uuid_t> tokens)
 	return tokens.empty() ? no_node : if_usable(tokens[0].data[UUID_LEN - 1]);
 }
 
+bool
+is_outdated(const ErrorData *error)
+{
+	return error->sqlerrcode == ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE && !is_refusal(error->message);
+}
+
 /* These return whether the call is complete. If not, no node has done anything. */
 
 bool
@@ -101,7 +107,7 @@ try_adding(NodeCall call, CallResult *result)
 
 	if (error != nullptr && error->sqlerrcode != errcode_wrong_node &&
 		error->sqlerrcode != ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION &&
-		error->sqlerrcode != ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE)
+		!is_outdated(error))
 		raise_error(error);
 	return error == nullptr;
 }
@@ -199,7 +205,7 @@ try_taking(NodeCall call, NullableDatum *arguments, CallResult *result)
 		{
 			const int code = error->sqlerrcode;
 
-			if (code == errcode_unknown_on_node || code == ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE ||
+			if (code == errcode_unknown_on_node || is_outdated(error) ||
 				code == ERRCODE_READ_ONLY_SQL_TRANSACTION)
 				return false;
 			if (ERRCODE_TO_CATEGORY(code) != ERRCODE_CONNECTION_EXCEPTION || count == 1)

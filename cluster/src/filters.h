@@ -1,8 +1,8 @@
 /*
  * filters.h: routed functions in which a null argument means "all".
  *
- * Only the C function that the user calls sees whether a query left an argument null: to SQL and to the nodes, it is a
- * parameter.
+ * Only the C function that the user calls sees whether a null was passed or is a default. The nodes get each argument,
+ * and take a null as omitted.
  */
 #ifndef QUEEN_CLUSTER_FILTERS_H
 #define QUEEN_CLUSTER_FILTERS_H

@@ -3,6 +3,8 @@
  */
 #include "invoke.h"
 
+#include "server/calls/call_site.h"
+
 namespace queen::cluster
 {
 
@@ -29,7 +31,7 @@ make_call(const Function &function, Arguments arguments)
 							makeConst(type, -1, InvalidOid, length, arguments[i].value, arguments[i].isnull, by_value));
 	}
 	call = makeFuncExpr(function.oid, function.result_type, constants, InvalidOid, DEFAULT_COLLATION_OID,
-						COERCE_EXPLICIT_CALL);
+						call_with_checked_filters);
 	call->funcretset = function.returns_set;
 	return (Expr *) call;
 }

@@ -7,6 +7,7 @@
 
 #include "node_list.h"
 #include "quiet.h"
+#include "session_memory.h"
 #include "version_check.h"
 
 namespace queen::cluster
@@ -49,6 +50,12 @@ entry_of(const NodeCall &call)
 			CStringGetTextDatum(state != nullptr && state[0] != '\0' ? psprintf("%s\n%s", parent, state) : parent));
 	}
 	return entry;
+}
+
+int64
+hash_of(const char *message)
+{
+	return hash_bytes((const unsigned char *) message, (int) strlen(message));
 }
 
 void
@@ -293,6 +300,11 @@ node_call(const NodeCall &call, CallResult *result)
 	if (error != nullptr && (error->sqlerrcode == ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE ||
 							 error->sqlerrcode == ERRCODE_READ_ONLY_SQL_TRANSACTION))
 		(void) route_forget(call.node);
+	if (error != nullptr && error->sqlerrcode == errcode_refusal)
+	{
+		error->sqlerrcode = ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE;
+		remember(Topic::refusal, 0, hash_of(error->message));
+	}
 	if (error != nullptr)
 		return error;
 	for (const QuietStamp &stamp : stamps)
@@ -302,11 +314,26 @@ node_call(const NodeCall &call, CallResult *result)
 	return nullptr;
 }
 
+bool
+is_refusal(const char *message)
+{
+	/* the proxy raises the first itself, on its way to any node */
+	return strcmp(message, "queen.tenant is not set") == 0 || recall(Topic::refusal, 0, -1) == hash_of(message);
+}
+
+QUEEN_FUNCTION(queen_cluster_is_refusal)
 QUEEN_FUNCTION(queen_cluster_is_packed)
 QUEEN_FUNCTION(queen_cluster_ask)
 QUEEN_FUNCTION(queen_cluster_ask_for_tenant)
 QUEEN_FUNCTION(queen_cluster_change)
 QUEEN_FUNCTION(queen_cluster_change_for_tenant)
+
+/* queen_proxy.is_refusal(message) returns boolean; strict */
+Datum
+queen_cluster_is_refusal(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_BOOL(is_refusal(text_to_cstring(PG_GETARG_TEXT_PP(0))));
+}
 
 /* queen_proxy.is_packed(name) returns boolean; strict. Only the install script calls it. */
 Datum

@@ -34,6 +34,9 @@ struct CallResult
 /* Returns null, or the error of the node or of the connection. Raises a cancel, and for a read-only transaction. */
 ErrorData *node_call(const NodeCall &call, CallResult *result);
 
+/* Of an error 55000: is the call itself to blame, so that no other node should be tried? */
+bool is_refusal(const char *message);
+
 } // namespace queen::cluster
 
 #endif

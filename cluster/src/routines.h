@@ -25,6 +25,12 @@ enum class Action
 	answer_many,
 };
 
+/*
+ * A proxy takes 55000 to mean that a node is out of date, and turns to another. So a node sends this code instead if
+ * queen's function itself has refused the call. Users never see it: node_call() restores 55000.
+ */
+inline constexpr int errcode_refusal = MAKE_SQLSTATE('Q', 'N', '0', '5', '5');
+
 inline constexpr int no_argument = -1;
 
 struct Routine

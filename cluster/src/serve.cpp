@@ -32,6 +32,7 @@ struct Replies
 	List *texts;
 	StringInfoData last;
 	bool has_binary_jsonb;
+	bool has_entered; /* the node is fit to answer */
 };
 
 void
@@ -132,6 +133,7 @@ answer(WireReader *request, Replies *replies)
 	(void) queen_call(QueenFunction::enter, {node, routed_checks ? null_datum : epoch, tenant, trace});
 	if (is_routed)
 		(void) queen_call(QueenFunction::routed, {arguments[0], node, routed_checks ? epoch : null_datum});
+	replies->has_entered = true;
 	if (routine->action == Action::pop)
 		check_group(tenant, arguments[0], arguments[pop_group]);
 	if (application != nullptr && strcmp(application, application_name) != 0)
@@ -164,6 +166,8 @@ serve(Datum packed, MemoryContext context)
 	{
 		if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 			ReThrowError(error);
+		if (error->sqlerrcode == ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE && replies->has_entered)
+			error->sqlerrcode = errcode_refusal;
 		replies->texts = NIL;
 		begin_reply(replies, error->sqlerrcode);
 		for (const char *part : {error->message, error->detail, error->hint})

@@ -24,6 +24,7 @@ enum class Topic
 	logged_at,
 	streak,
 	taken_at,
+	refusal,
 	count,
 };
 

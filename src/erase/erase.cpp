@@ -31,10 +31,9 @@ struct Target
 };
 
 void
-note_untestable(void *leftovers, int code, const char *message)
+note_untestable(void *leftovers, int code, const char *message, const char *hint)
 {
-	leftover_note((Leftovers *) leftovers, code, message,
-				  "If it must go too, erase it by message_ids, or remove the rule with queen.unschedule_cron().");
+	leftover_note((Leftovers *) leftovers, code, message, hint);
 }
 
 Filter

@@ -27,6 +27,7 @@ namespace
 constexpr int max_warnings = 10;
 
 constexpr const char *id_variable = "queen_id";
+constexpr const char *codec_member = "queen_codec";
 
 /* The parts of a message; 0 for those that it lacks. */
 struct MessageParts
@@ -150,6 +151,18 @@ declare_variable(Filter *filter, const char *name)
 	return true;
 }
 
+/* Does the path read the message, and not only variables? A $ within a string counts too. */
+bool
+reads_message(const varlena *matching)
+{
+	const char *path = DatumGetCString(DirectFunctionCall1(jsonpath_out, PointerGetDatum(matching)));
+
+	while ((path = strchr(path, '$')) != nullptr)
+		if (*++path != '"')
+			return true;
+	return false;
+}
+
 /* The result of the path for a message, or null if there is not exactly one. */
 const JsonbValue *
 evaluate(const Filter *filter, Datum message, Jsonb *vars)
@@ -250,16 +263,37 @@ is_caused_by_message(int code)
 		   ERRCODE_TO_CATEGORY(code) == ERRCODE_DATA_EXCEPTION || code == ERRCODE_FEATURE_NOT_SUPPORTED;
 }
 
+const char *
+untestable_text(const MessageParts *parts, const char *reason)
+{
+	return psprintf("could not test %s: %s",
+					parts->id == 0 ? "the message of a cron rule"
+								   : psprintf("message %s", uuid_text(uuid_from_datum(parts->id))),
+					reason);
+}
+
+/* A test of the envelope would miss the messages that are meant, or, if it is negated, select all others too. */
+void
+refuse_encrypted(const Filter *filter, const MessageParts *parts)
+{
+	constexpr int code = ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE;
+	constexpr const char *hint = "Select encrypted messages by their ids, key, partition or headers.";
+	const char *message = untestable_text(parts, "it is encrypted");
+
+	if (filter->untestable == nullptr)
+		ereport(ERROR, (errcode(code), errmsg("%s", message), errhint("%s", hint)));
+	filter->untestable(filter->owner, code, message, hint);
+}
+
 void
 report_untestable(const Filter *filter, const MessageParts *parts, const ErrorData *error)
 {
-	const char *message = psprintf("could not test %s: %s",
-								   parts->id == 0 ? "the message of a cron rule"
-												  : psprintf("message %s", uuid_text(uuid_from_datum(parts->id))),
-								   error->message);
+	const char *message = untestable_text(parts, error->message);
 
 	if (filter->untestable != nullptr)
-		filter->untestable(filter->owner, error->sqlerrcode, message);
+		filter->untestable(
+			filter->owner, error->sqlerrcode, message,
+			"If it must go too, erase it by message_ids, or remove the rule with queen.unschedule_cron().");
 	else if (filter->warnings < max_warnings)
 	{
 		filter->warnings++;
@@ -331,7 +365,14 @@ match(const Filter *filter, Datum id, Headers headers, Message message, PayloadT
 	{
 		if (parts.message == 0 && (filter->containing != nullptr || filter->matching != nullptr))
 			parts.message = message();
-		result = meets_json(filter, &parts);
+		if (filter->needs_plaintext && jsonb_member((Jsonb *) DatumGetPointer(parts.message), codec_member) != nullptr)
+		{
+			if (meets_containment(filter->headers, parts.headers))
+				refuse_encrypted(filter, &parts);
+			result = false;
+		}
+		else
+			result = meets_json(filter, &parts);
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(filter->per_message);
@@ -387,6 +428,8 @@ filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at)
 	else if (filter.vars != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("vars cannot be used without matching"),
 						errhint("Pass a predicate that uses the variables, such as $.customer == $id.")));
+	filter.needs_plaintext = at.everything_hint != nullptr && jsonb_member(filter.containing, codec_member) == nullptr &&
+							 (filter.containing != nullptr || (filter.matching != nullptr && reads_message(filter.matching)));
 	if (filter.is_given)
 		filter.per_message = AllocSetContextCreate(CurrentMemoryContext, "queen filter", ALLOCSET_DEFAULT_SIZES);
 	return filter;

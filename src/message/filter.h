@@ -37,10 +37,11 @@ struct Filter
 	Jsonb *vars;
 	bool binds_type; /* the path has $queen_type or $queen_id, which vars leaves to us */
 	bool binds_id;
+	bool needs_plaintext; /* a change by content, which refuses an encrypted message (55000) */
 	MemoryContext per_message;
 
 	/* A message that cannot be tested is not selected. This is told; if it is null, the first few get a warning. */
-	void (*untestable)(void *owner, int code, const char *message);
+	void (*untestable)(void *owner, int code, const char *message, const char *hint);
 	void *owner;
 	mutable int warnings;
 };
@@ -59,7 +60,7 @@ struct FilterArguments
 	int vars = no_argument;
 
 	/*
-	 * For a function that deletes, moves or resends: the hint that says how to select everything. A null from a query
+	 * For a function that deletes, moves or resends: the hint that says how to select everything. A passed null
 	 * (22004) and an empty object (22023) are then refused. Whether no criterion at all is valid is up to the caller.
 	 */
 	const char *everything_hint = nullptr;

@@ -468,7 +468,8 @@ queen_node_enter(PG_FUNCTION_ARGS)
 		raise_no_member(number, code);
 	if (!PG_ARGISNULL(1) && epoch >= 0 && (node.any_frozen || node.epoch != epoch))
 		ereport(ERROR, (errcode(errcode_wrong_node), errmsg("buckets of node %d are being moved", number)));
-	if (!PG_ARGISNULL(2) && memcmp(PG_GETARG_UUID_P(2), session_tenant(), UUID_LEN) != 0)
+	if (!PG_ARGISNULL(2) &&
+		(memcmp(PG_GETARG_UUID_P(2), session_tenant(), UUID_LEN) != 0 || OidIsValid(role_without_chosen_tenant())))
 		set_local("queen.tenant", uuid_text(PG_GETARG_UUID_P(2)));
 	if (!PG_ARGISNULL(3))
 	{

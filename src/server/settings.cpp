@@ -176,6 +176,12 @@ session_tenant()
 	return &tenant;
 }
 
+bool
+session_names_tenant()
+{
+	return tenant_text != nullptr && tenant_text[0] != '\0';
+}
+
 const char *
 setting_databases()
 {

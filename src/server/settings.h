@@ -65,7 +65,7 @@ bool setting_hotlist_traces(const char *queue, int size);
 /*
  * The tenant whose queues a call may use: the session's, or the current role's if that is not the session's role.
  * Raises 42501 if a role has neither a tenant nor the right to choose one, and 55000 without a tenant if
- * queen.require_tenant is on. Pass required = false only to display the tenant.
+ * one has to be chosen or queen.require_tenant is on. Pass required = false only to display the tenant.
  */
 const pg_uuid_t *setting_tenant(bool required = true);
 
@@ -74,6 +74,12 @@ const pg_uuid_t *setting_tenant(bool required = true);
  * set before the library was loaded, because that must not open the nil tenant's queues.
  */
 const pg_uuid_t *session_tenant();
+
+/* Is queen.tenant set, if only to the nil UUID? */
+bool session_names_tenant();
+
+/* The session's role, if it was granted SET on queen.tenant and has set none. Otherwise InvalidOid. */
+Oid role_without_chosen_tenant();
 
 /* Does the role get this tenant when it logs in, or may it choose one? */
 bool role_has_tenant(Oid role, const pg_uuid_t *tenant);

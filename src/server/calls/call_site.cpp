@@ -46,7 +46,8 @@ is_omitted(FunctionCallInfo fcinfo, int argno)
 	if (argument != nullptr && IsA(argument, RelabelType))
 		argument = (const Node *) ((const RelabelType *) argument)->arg;
 	/* a call without an expression has no other way to omit an argument */
-	if (argument == nullptr || is_optional(argument))
+	if (argument == nullptr || ((const FuncExpr *) fcinfo->flinfo->fn_expr)->funcformat == call_with_checked_filters ||
+		is_optional(argument))
 		return true;
 	/* until the update, the defaults are plain nulls, and wrappers pass them on as parameters */
 	return (IsA(argument, Const) || (IsA(argument, Param) && ((const Param *) argument)->paramkind == PARAM_EXTERN)) &&

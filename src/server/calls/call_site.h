@@ -15,6 +15,9 @@
 namespace queen
 {
 
+/* Marks the expression of a call that a cluster's proxy has checked. The parser never gives it to our functions. */
+constexpr CoercionForm call_with_checked_filters = COERCE_SQL_SYNTAX;
+
 /* has_argument for a filter whose absence widens the call. Raises 22004 if a null was passed. */
 bool has_filter(FunctionCallInfo fcinfo, int argno, const char *what);
 

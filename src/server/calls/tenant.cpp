@@ -125,7 +125,39 @@ tenant_of_code(const pg_uuid_t *session, Oid role)
 	pg_unreachable();
 }
 
+/* A superuser may set anything, which does not show that it serves several tenants. */
+bool
+was_granted_choice(Oid role)
+{
+	return !superuser_arg(role) && pg_parameter_aclcheck("queen.tenant", role, ACL_SET) == ACLCHECK_OK;
+}
+
 } // namespace
+
+Oid
+role_without_chosen_tenant()
+{
+	/* most sessions never set a tenant, and each of their calls asks several times */
+	static constinit struct
+	{
+		LocalTransactionId transaction;
+		Oid outer, session, granted;
+	} last = {};
+
+	if (session_names_tenant())
+		return InvalidOid;
+
+	const LocalTransactionId transaction = proc_lxid(my_proc_number());
+	const Oid outer = GetOuterUserId();
+	const Oid session = GetSessionUserId();
+
+	if (last.transaction != transaction || last.outer != outer || last.session != session)
+		last = {transaction, outer, session,
+				was_granted_choice(outer)						? outer
+				: session != outer && was_granted_choice(session) ? session
+																: InvalidOid};
+	return last.granted;
+}
 
 bool
 role_has_tenant(Oid role, const pg_uuid_t *tenant)
@@ -137,7 +169,8 @@ role_has_tenant(Oid role, const pg_uuid_t *tenant)
 const pg_uuid_t *
 setting_tenant(bool required)
 {
-	const pg_uuid_t *tenant = session_tenant();
+	const pg_uuid_t *const session = session_tenant();
+	const pg_uuid_t *tenant = session;
 	const Oid role = GetUserId();
 
 	/* SET ROLE keeps the session's tenant, since RESET ROLE could undo it; code that runs as its owner cannot */
@@ -148,6 +181,12 @@ setting_tenant(bool required)
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen.tenant is not set"),
 						errdetail("queen.require_tenant is on."),
 						errhint("Set queen.tenant for the role with ALTER ROLE, or in the session.")));
+	/* otherwise a SET LOCAL that was forgotten, or ran outside of the transaction, would mix the customers' queues */
+	if (const Oid chooser = required && tenant == session ? role_without_chosen_tenant() : InvalidOid)
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen.tenant is not set"),
+						errdetail("Role \"%s\" may choose its tenant, and so must.", GetUserNameFromId(chooser, false)),
+						errhint("Run SET LOCAL queen.tenant in the same transaction. The default tenant is "
+								"00000000-0000-0000-0000-000000000000.")));
 	return tenant;
 }
 
