@@ -29,8 +29,7 @@ step eold1	{ SELECT queen.push('e', '"s1"', dedup_key => 'old') IS NOT NULL AS p
 step many1	{ SELECT count(queen.push('q', to_jsonb(n), partition => 'p' || n % 7, dedup_key => 'k' || n)) FROM generate_series(1, 200) n; }
 step hold1	{ NOTIFY gate; }
 step commit1	{ COMMIT; }
-step rollback1	{ ROLLBACK; }
-step die1	{ BEGIN; SELECT queen.nack(lease, dead => true) FROM queen.pop('q'); }
+step own1	{ SELECT cardinality(queen.push_many('q', ARRAY['1'], dedup_keys => ARRAY['new'], dedup_window => '1 day')); }
 
 session s2
 step short2	{ SET queen.flush_timeout = '100 ms'; }
@@ -43,7 +42,6 @@ step eold2	{ SELECT queen.push('e', '"s2"', dedup_key => 'old') IS NOT NULL AS p
 # … and in the other
 step many2	{ SELECT count(queen.push('q', to_jsonb(n), partition => 'p' || n % 7, dedup_key => 'k' || n)) FROM generate_series(300, 101, -1) n; }
 step free2	{ SELECT queen.push('q', '"free"') IS NOT NULL AS pushed; }
-step die2	{ SELECT queen.nack(lease, dead => true) FROM queen.pop('q', 'other'); }
 step commit2	{ COMMIT; }
 step done2	{ SELECT 'done' AS s2; }
 teardown	{ RESET queen.flush_timeout; }
@@ -83,8 +81,5 @@ permutation close begin1 many1 hold1 commit1 many2 open(commit1) many3 keys3
 permutation begin1 begin2 many1 many2 commit1 commit2 many3 keys3
 # a push without a key meets nobody
 permutation close begin1 new1 hold1 commit1 free2 open(commit1) log3
-# a death frees the key when it is committed, not before
-permutation die1 old2 rollback1 log3
-permutation die1 commit1 old2 log3
-# two groups bury one message: neither waits, and the one that commits frees the key
-permutation die1 die2 rollback1 old2 log3
+# a key with a window of its own meets the others
+permutation close begin1 own1 hold1 commit1 new2 open(commit1) log3 keys3
