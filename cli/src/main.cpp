@@ -4,9 +4,11 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <cstring>
 #include <map>
+#include <span>
 
 #include "base/signals.h"
 #include "base/text.h"
@@ -55,9 +57,32 @@ print(const std::string &text)
 	return ExitStatus::ok;
 }
 
-ExitStatus
-run(std::vector<std::string> words)
+/* Every user of the machine can read a command line. A value is a whole word, or follows its option's name. */
+void
+hide_secrets(const Command &command, const Arguments &arguments, std::span<char *> argv)
 {
+	std::vector<std::string> secrets;
+
+	if (const OptionalText name = arguments.text("dbname"); name && name->find_first_of("=@") != std::string::npos)
+		secrets.push_back(*name);
+	for (const Option &option : command.options)
+		if (option.is_secret)
+			std::ranges::copy(arguments.all(option.name), std::back_inserter(secrets));
+	for (char *word : argv)
+	{
+		const std::string_view text = word;
+		size_t hidden = 0;
+
+		for (const std::string &secret : secrets)
+			hidden = std::max(hidden, text.ends_with(secret) ? secret.size() : 0);
+		std::memset(word + text.size() - hidden, '*', hidden);
+	}
+}
+
+ExitStatus
+run(std::span<char *> argv)
+{
+	std::vector<std::string> words(argv.begin(), argv.end());
 	size_t at = 0;
 
 	if (words.size() == 1 && (words[0] == "--version" || words[0] == "-V"))
@@ -82,6 +107,7 @@ run(std::vector<std::string> words)
 
 	const Arguments arguments(command, std::move(words));
 
+	hide_secrets(command, arguments, argv);
 	return arguments.has("help") ? print(help_of(command)) : command.run(arguments);
 }
 

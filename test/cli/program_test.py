@@ -4,8 +4,9 @@ import os
 import re
 import subprocess
 import tempfile
+from pathlib import Path
 
-from harness import contains, equal, main, test
+from harness import contains, equal, main, test, until
 
 
 def commands(db):
@@ -71,6 +72,24 @@ def connecting(db):
     for arguments in (["ls", "-h", host, "-d", db.name], ["-d", f"postgresql:///{db.name}?host={host}", "ls"],
                       ["ls", f"--dbname=host={host} dbname={db.name}"], ["ls", "-d", "service=shop"]):
         equal([row["queue"] for row in db.rows(*arguments, **elsewhere)], ["here"])
+
+
+@test
+def secrets(db):
+    """ps shows no password, URL or header, and they still take effect"""
+    db.sql("SELECT queen.create_queue('mail', 'work')")
+    for name in ["-d", f"dbname={db.name} password=s3cret"], [f"--db=postgresql://:s3cret@/{db.name}"]:
+        started = db.value("SELECT now()")
+        worker = subprocess.Popen(["queen", *name, "work", "mail", "--url=http://127.0.0.1:1/s3cret", "-HA: s3cret",
+                                   "--header", "B: s3cret"], env={**os.environ, "PGAPPNAME": "hiding"})
+        try:
+            assert until(lambda: db.sql("SELECT FROM pg_stat_activity WHERE application_name = 'hiding' "
+                                        "AND datname = current_database() AND backend_start > %s", started))
+            words = Path(f"/proc/{worker.pid}/cmdline").read_bytes()
+            assert b"s3cret" not in words and b"work\0mail\0--url=*" in words, words
+        finally:
+            worker.terminate()
+            worker.wait()
 
 
 @test

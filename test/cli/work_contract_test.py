@@ -79,7 +79,7 @@ def one_line(db: Database) -> None:
 
 @test
 def standard_retries(db: Database) -> None:
-    """the standard retries yield to an admin, hold for their own group, and survive export and import"""
+    """the worker changes no retries, and an admin's survive export and import"""
     send(db, 1)
     db.sql("SELECT queen.subscribe('log', 'other')")
     db.queen("configure", "jobs", "retry_delay_max=1min", "worker_timeout=2min", "time_limit=1h")
@@ -88,10 +88,10 @@ def standard_retries(db: Database) -> None:
         db.queen("import", "--queue", f"{queue}2", input=db.queen("export", queue).stdout)
     options = {row["option"]: (row["value"], row["source"]) for row in db.rows("configure", "jobs2")}
     equal([options[name] for name in ("max_delivery_attempts", "retry_delay_max", "worker_timeout", "time_limit")],
-          [(25, "library"), ("00:01:00", "admin"), ("00:02:00", "admin"), ("01:00:00", "admin")])
+          [(25, "server"), ("00:01:00", "admin"), ("00:02:00", "admin"), ("01:00:00", "admin")])
     equal(db.rows("configure", "jobs2"), db.rows("configure", "jobs"))
     equal(db.sql("""SELECT value, source FROM unnest('{default,other}'::text[]) g, queen.list_options('log2', g)
-        WHERE name = 'max_deliveries'"""), [(1000, "library"), (5, "server")])
+        WHERE name = 'max_deliveries'"""), [("unlimited", "server")] * 2)
 
 
 @test

@@ -20,6 +20,7 @@ struct Option
 	const char *value; /* what the help calls it; null for a flag */
 	const char *help;  /* null: help, manual page and completion leave the option out */
 	bool repeats = false;
+	bool is_secret = false; /* ps must not show its value */
 };
 
 struct Example

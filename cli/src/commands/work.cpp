@@ -56,7 +56,7 @@ handlers_of(const Arguments &arguments, Log &log)
 	if (!arguments.has("url"))
 		return program_handlers(arguments.program, log);
 
-	EndpointOptions endpoint = {.url = *arguments.text("url"), .wraps = arguments.text("needs") == "body"};
+	EndpointOptions endpoint = {.url = *arguments.text("url"), .needs = arguments.text("needs")};
 
 	for (const std::string &header : arguments.all("header"))
 		for (const std::string &line : header.starts_with('@') ? lines_of(header.substr(1)) : std::vector{header})
@@ -182,10 +182,10 @@ run_work(const Arguments &arguments)
 		.stop_timeout = arguments.duration("stop-timeout", 25s),
 		.timeout = arguments.has("timeout") ? std::optional(arguments.duration("timeout", 0s)) : std::nullopt,
 		.posts_to_url = arguments.has("url"),
-		.passes_needs = arguments.has("needs") ? arguments.choice("needs", {"none", "header", "body"}) != "none"
-											   : !arguments.has("url"),
+		.reads_needs = arguments.choice("needs", {"header", "body", "none"}) != "none",
 		.results = arguments.choice("results", {"all", "needed", "none"}),
-		.retries = arguments.choice("retries", {"standard", "unlimited"}),
+		.retries = arguments.has("retries") ? OptionalText(arguments.choice("retries", {"standard", "unlimited"}))
+											: std::nullopt,
 		.derived_keys_before_update = has_defaults_option(arguments),
 		.pauses_keys = arguments.has("on-429")
 						   ? std::optional(arguments.choice("on-429", {"pause-all", "pause-key"}) == "pause-key")
@@ -240,7 +240,8 @@ const CommandEntry work_entry({
 		"pauses and uses up no attempts. With a secret from --secret-file or QUEEN_WEBHOOK_SECRET, requests are signed as "
 		"in Standard Webhooks.\n"
 		"JSON of up to 1 MB is the job's result: a program's standard output or else its last line, or the body of a 2xx "
-		"response. A job that needs others gets their results by name, in the file QUEEN_NEEDS_FILE or as --needs says.\n"
+		"response. Any other answer makes a dead letter of a job that others need. A job that needs others gets their "
+		"results by name, in the file QUEEN_NEEDS_FILE or as --needs says.\n"
 		"On a proxy, the worker connects to every node, and shares its concurrency among them.\n"
 		"With QUEEN_HEALTH=[HOST:]PORT, it answers GET /live and GET /ready.\n"
 		"After SIGTERM, SIGINT or SIGHUP, the worker takes no more messages, and lets those in progress finish. "
@@ -254,18 +255,18 @@ const CommandEntry work_entry({
 			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},
 			{"timeout", 0, "DURATION",
 			 "fail a message after so long; 0 means never (default: never for a program, 1min for a URL, unless the queue has a time_limit)"},
-			{"retries", 0, "WHICH",
-			 "standard retries for days, and unlimited retries events for ever, unless the queue's options say otherwise (default: standard)"},
+			{"retries", 0, "WHICH", nullptr},
 			{"results", 0, "WHICH",
 			 "which jobs return a result: all, needed for those that others need, or none (default: all)"},
 			{"stop-timeout", 0, "DURATION",
 			 "when stopping, end the work after so long and give its messages back (default: 25s)"},
 			{"until-empty", 0, nullptr, "stop when no message is ready, in progress or waiting for a retry"},
 			{"max-messages", 'n', "N", "stop after N attempts, successful or not; a message given back is none"},
-			{"url", 0, "URL", "post the messages to this URL"},
-			{"header", 'H', "HEADER", "add \"Name: value\" to each request; @FILE adds the lines of a file", true},
+			{"url", 0, "URL", "post the messages to this URL", false, true},
+			{"header", 'H', "HEADER", "add \"Name: value\" to each request; @FILE adds the lines of a file", true,
+			 true},
 			{"needs", 0, "WHERE",
-			 "how the URL gets the results of a job's dependencies: header sends Queen-Needs, and body posts {\"message\": ..., \"needs\": ...} (default: none)"},
+			 "how the URL gets the results of a job's dependencies: header sends Queen-Needs, body posts {\"message\": ..., \"needs\": ...}, and none sends nothing (default: such jobs wait)"},
 			{"on-429", 0, "ACTION", "pause-key holds back only the message's key or partition (default: pause-all)"},
 			{"secret-file", 0, "FILE", "sign the requests with the secrets in this file"},
 			{"format", 0, "FORMAT", "table or ndjson; by default a table on a terminal, and ndjson elsewhere"},

@@ -40,6 +40,7 @@ constexpr size_t longest_message_headers = 4000;
 
 constexpr std::chrono::seconds longest_retry_after = 24h;
 constexpr Milliseconds connect_timeout = 10s;
+constexpr Milliseconds withheld_delay = 30s;
 
 /* What all requests share. */
 struct Endpoint
@@ -146,6 +147,15 @@ percent_encoded(std::string_view text)
 	return encoded;
 }
 
+/* Empty if they do not fit. */
+std::string
+header_value(std::string_view json)
+{
+	std::string encoded = percent_encoded(json.substr(0, longest_message_headers + 1));
+
+	return encoded.size() <= longest_message_headers ? encoded : "";
+}
+
 class EndpointHandler : public Handler
 {
   public:
@@ -172,7 +182,10 @@ class EndpointHandler : public Handler
 	Verdict
 	handle(const Task &task, const Bell &bell) override
 	{
-		const std::string wrapped = endpoint_->options.wraps ? with_needs(task.delivery) : "";
+		if (const std::optional<Verdict> refusal = refuse_needs(task.delivery))
+			return *refusal;
+
+		const std::string wrapped = endpoint_->options.needs == "body" ? with_needs(task.delivery) : "";
 		const std::string &content = wrapped.empty() ? task.delivery.body : wrapped;
 		const HeaderList headers = headers_for(task.delivery, content);
 		const Milliseconds timeout = task.delivery.time_limit;
@@ -253,18 +266,32 @@ class EndpointHandler : public Handler
 		return self.received_ <= self.most_received_ ? size : 0;
 	}
 
+	/* The URL may be a third party's, or may rely on the results: only the user knows. */
+	std::optional<Verdict>
+	refuse_needs(const Delivery &delivery) const
+	{
+		const OptionalText &place = endpoint_->options.needs;
+
+		if (delivery.needs.empty() || place == "body")
+			return std::nullopt;
+		if (!place)
+			return Verdict{Verdict::withheld,
+						   "it needs other jobs: start queen work with --needs header or --needs body to send their "
+						   "results to the URL, or with --needs none",
+						   withheld_delay};
+		if (const size_t size = header_value(delivery.needs).size();
+			size == 0 || size + header_value(delivery.headers).size() > longest_message_headers)
+			return Verdict{Verdict::failed,
+						   "the results of the jobs that it needs do not fit into a header; use --needs body"};
+		return std::nullopt;
+	}
+
 	HeaderList
 	headers_for(const Delivery &delivery, const std::string &content) const
 	{
 		const std::vector<std::string> &extra = endpoint_->options.headers;
 		const std::string timestamp = std::to_string(std::time(nullptr));
-		const std::string message_headers =
-			percent_encoded(std::string_view(delivery.headers).substr(0, longest_message_headers + 1));
-		const bool headers_fit = message_headers.size() <= longest_message_headers;
-		const bool wraps = endpoint_->options.wraps;
-		const std::string needs =
-			wraps ? "" : percent_encoded(std::string_view(delivery.needs).substr(0, longest_message_headers + 1));
-		const size_t room = longest_message_headers - (headers_fit ? message_headers.size() : 0);
+		const bool wraps = endpoint_->options.needs == "body";
 		const bool has_type = std::any_of(extra.begin(), extra.end(),
 										  [](const std::string &header) { return is_named(header, "Content-Type:"); });
 		const std::pair<const char *, std::string> ours[] = {
@@ -286,8 +313,8 @@ class EndpointHandler : public Handler
 			{"Queen-Group: ", percent_encoded(delivery.group)},
 			{"Queen-Partition: ", percent_encoded(delivery.partition)},
 			{"Queen-Offset: ", delivery.offset},
-			{"Queen-Headers: ", headers_fit ? message_headers : ""},
-			{"Queen-Needs: ", needs.size() <= room ? needs : "null"},
+			{"Queen-Headers: ", header_value(delivery.headers)},
+			{"Queen-Needs: ", wraps ? "" : header_value(delivery.needs)},
 		};
 		/* without this one, a large request would wait a second for a server that does not know 100 Continue */
 		HeaderList list(curl_slist_append(nullptr, "Expect:"), curl_slist_free_all);

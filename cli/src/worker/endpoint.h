@@ -14,7 +14,7 @@ struct EndpointOptions
 	std::string url;
 	std::vector<std::string> headers; /* "Name: value" */
 	OptionalText secrets;			  /* as signing_keys takes them */
-	bool wraps = false;				  /* the body has the message and its needs */
+	OptionalText needs;				  /* where the results of needed jobs go: header, body or none */
 };
 
 /* Throws UsageError, which never quotes an option: any of them may hold a credential. Call it before any thread starts. */

@@ -70,9 +70,6 @@ Leases::add(Delivery delivery, Clock::time_point sent)
 		delivery.idempotency_key = uuid_of_digest(delivery.idempotency_key + delivery.body);
 	delivery.wants_result =
 		delivery.is_job() && (options.results == "all" || (options.results == "needed" && delivery.is_needed));
-	if (delivery.needs_are_denied && !std::exchange(has_warned_of_needs_, true))
-		server_.warn(
-			"jobs run without the results of their dependencies, since the role may not call queen.await_step");
 	task.delivery = std::move(delivery);
 	task.taken_at = sent;
 	hold(task, sent, task.delivery.lease_time);
@@ -144,9 +141,6 @@ Leases::note_verdict(Task &task, const Answer &answer)
 		put_off_verdict(task);
 	else
 		task.outcome = outcome_of(task, answer.status);
-	if (answer.status == "done" && task.delivery.is_needed && task.verdict.lost_result != nullptr)
-		server_.warn(fmt::format("job {} passes no result to its dependents, because its answer {}",
-								 task.delivery.message_id, task.verdict.lost_result));
 }
 
 void

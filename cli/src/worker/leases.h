@@ -49,7 +49,6 @@ class Leases
 	Slots &slots_;
 	const std::function<void(const Task &, const char *outcome)> on_end_;
 	std::list<Task> tasks_;
-	bool has_warned_of_needs_ = false;
 };
 
 } // namespace queen::cli

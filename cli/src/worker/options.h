@@ -28,9 +28,9 @@ struct WorkerOptions
 	Milliseconds stop_timeout;
 	std::optional<Milliseconds> timeout; /* prevails over a queue's time_limit; zero: none */
 	bool posts_to_url;
-	bool passes_needs;
+	bool reads_needs;
 	std::string results;			 /* of which jobs: none, needed or all */
-	std::string retries;			 /* standard or unlimited */
+	OptionalText retries;			 /* standard or unlimited */
 	bool derived_keys_before_update; /* an endpoint may then know the derived key of a delivery with is_before_update */
 	std::optional<bool> pauses_keys; /* unset, the worker suggests it when it would help */
 

@@ -12,6 +12,7 @@
 #include "base/text.h"
 #include "cluster/bucket_map.h"
 #include "input/json_parts.h"
+#include "worker/results.h"
 #include "worker/signature.h"
 
 namespace queen::cli
@@ -102,7 +103,7 @@ read_needs(Connection &connection, const Delivery &delivery)
 			return members.empty() ? "" : members + "}";
 		after = page["resume_after"].text();
 	}
-	return "null";
+	throw Error("they exceed 16 MB");
 }
 
 /* The job is leased already, and its trouble must not cost the other deliveries. */
@@ -117,11 +118,7 @@ add_needs(Connection &connection, Delivery &delivery)
 	{
 		if (error.status != ExitStatus::failed)
 			throw;
-		/* a role that may only take jobs still runs them */
-		if (error.sqlstate == permission_denied)
-			delivery.needs_are_denied = true;
-		else
-			delivery.needs_error = error.what();
+		delivery.needs_error = error.what();
 	}
 }
 
@@ -256,21 +253,21 @@ json_of_progress(Connection &connection, std::string_view words)
 	return "{" + members.erase(0, 1) + "}";
 }
 
-/* Such a result would kill a needed job whose work is done, or even fail the whole statement. */
+/* Such a result could fail the whole statement. */
 void
-drop_unstorable_result(Connection &connection, Verdict &verdict, bool is_needed)
+drop_unstorable_result(Connection &connection, Verdict &verdict, const Delivery &delivery)
 {
 	try
 	{
-		if (is_needed || connection.server_encoding() != "UTF8" || verdict.result.find("\\u0000") != std::string::npos)
+		if (delivery.is_needed || connection.server_encoding() != "UTF8" ||
+			verdict.result.find("\\u0000") != std::string::npos)
 			run_in_time(connection, Statement("SELECT ").value(verdict.result).sql("::jsonb IS NULL"));
 	}
 	catch (const Error &error)
 	{
 		if (!error.sqlstate.starts_with("22") && error.sqlstate != "0A000")
 			throw;
-		verdict.result.clear();
-		verdict.lost_result = "has a character or number that the database cannot store";
+		verdict = without_result(delivery, "has a character or number that the database cannot store");
 	}
 }
 
@@ -283,6 +280,8 @@ json_of_reports(Connection &connection, const std::vector<Report> &reports)
 	{
 		Verdict &verdict = task->verdict;
 
+		if (kind == Report::verdict && !verdict.result.empty())
+			drop_unstorable_result(connection, verdict, task->delivery);
 		/* the server reads completions fastest with their fields in this order */
 		json += json.empty() ? "{" : ",{";
 		if (task->delivery.is_job())
@@ -295,8 +294,6 @@ json_of_reports(Connection &connection, const std::vector<Report> &reports)
 			json += ",\"progress\":" + json_string(json_of_progress(connection, task->progress.unsent));
 		if (kind == Report::verdict && !verdict.error.empty())
 			json += ",\"error\":" + json_string(storable_text(connection, verdict.error));
-		if (kind == Report::verdict && !verdict.result.empty())
-			drop_unstorable_result(connection, verdict, task->delivery.is_needed);
 		if (kind == Report::verdict && !verdict.result.empty())
 			json += ",\"result\":" + json_string(verdict.result);
 		if (kind == Report::verdict && verdict.delay)
@@ -375,9 +372,9 @@ Protocol::declare(Connection &connection)
 
 	const char *name = PQparameterStatus(connection.get(), "application_name");
 	const std::string declaration = fmt::format(
-		R"({{"name":{},"host":{},"pid":{},"library":"queen work","version":"{}","slots":{},"sources":[{}],"defaults":{}}})",
+		R"({{"name":{},"host":{},"pid":{},"library":"queen work","version":"{}","slots":{},"sources":[{}]{}}})",
 		json_string(name != nullptr ? name : "queen"), json_string(host), getpid(), QUEEN_VERSION, options_.concurrency,
-		sources, json_string(options_.retries));
+		sources, options_.retries ? ",\"defaults\":" + json_string(*options_.retries) : "");
 	const std::string options = fmt::format(R"({{"repeat":{},"uptime":{},"on_node":{}}})", has_declared_,
 											(Clock::now() - identity_.started_at) / 1s, node_.has_value());
 	const Result result = run_in_time(connection, Statement("SELECT queen.worker_declare(")
@@ -462,7 +459,7 @@ Protocol::run_take(Connection &connection, const Statement &call)
 		{
 			if (delivery.is_json && delivery.body.size() > longest_normalized_json)
 				normalize(connection, delivery.body);
-			if (delivery.has_steps && options_.passes_needs)
+			if (delivery.has_steps && options_.reads_needs)
 				add_needs(connection, delivery);
 		}
 		return reply;

@@ -39,25 +39,32 @@ answer_in(std::string_view output)
 }
 
 Verdict
+without_result(const Delivery &delivery, std::string_view fault)
+{
+	if (!delivery.is_needed)
+		return {Verdict::completed};
+	return {
+		Verdict::hopeless,
+		fmt::format("other jobs need its result, but its answer {}; if they need none, pass --results none", fault)};
+}
+
+Verdict
 completed_with(const Delivery &delivery, std::string_view answer, bool is_whole)
 {
 	const std::string_view text = without_blanks(answer);
-	Verdict verdict = {Verdict::completed};
 
-	if (!delivery.wants_result || text.empty())
-		return verdict;
+	if (!delivery.wants_result || (text.empty() && is_whole))
+		return {Verdict::completed};
 	if (answer.size() > longest_result)
-		verdict.lost_result = "is longer than 1 MB";
-	else if (!is_whole)
-		verdict.lost_result = "was cut off";
-	else if (!is_json_within(text, deepest_result))
-		verdict.lost_result = text.ends_with('}') || text == "]" ? "is too long or not valid JSON" : nullptr;
+		return without_result(delivery, "is longer than 1 MB");
+	if (!is_whole)
+		return without_result(delivery, "was cut off");
+	if (!is_json_within(text, deepest_result))
+		return without_result(delivery, "is not JSON");
 	/* the sender keeps the contents of this job from the server */
-	else if (delivery.is_json && is_sealed(delivery.body) && !is_sealed(text))
-		verdict.lost_result = "is not encrypted, unlike its message";
-	else
-		verdict.result = text;
-	return verdict;
+	if (delivery.is_json && is_sealed(delivery.body) && !is_sealed(text))
+		return without_result(delivery, "is not encrypted, unlike its message");
+	return {.kind = Verdict::completed, .result = std::string(text)};
 }
 
 std::string

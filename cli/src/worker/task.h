@@ -35,9 +35,8 @@ struct Delivery
 	bool is_needed = false;
 	bool has_steps = false;
 	bool is_before_update = false; /* it was sent before the extension's update to 2.0 */
-	std::string needs;			   /* JSON: how the jobs that it needs have ended, or null if that is too large */
+	std::string needs;			   /* JSON: how the jobs that it needs have ended */
 	std::string needs_error;	   /* why they could not be read */
-	bool needs_are_denied = false;
 	bool wants_result = false;
 
 	std::string lease;
@@ -81,6 +80,7 @@ struct Verdict
 		limited,	 /* the handler wants fewer messages, perhaps only of this key */
 		missing,	 /* a command was not found: the program itself, or one that only this message needs */
 		unstarted,	 /* the handler has not seen it */
+		withheld,	 /* the worker may not pass it on until it gets other options */
 		interrupted, /* by the worker */
 		broken,		 /* the handler cannot work at all, so the worker stops */
 	};
@@ -89,7 +89,6 @@ struct Verdict
 	std::string error;
 	std::optional<Milliseconds> delay; /* until the next delivery */
 	std::string result;				   /* JSON */
-	const char *lost_result = nullptr; /* why an answer did not become the result */
 
 	/* Otherwise the message is given back. */
 	bool
