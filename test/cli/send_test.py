@@ -327,6 +327,36 @@ def duplicates(db):
 
 
 @test
+def resent(db):
+    """a file with dedup keys adds nothing when it is sent again, whatever became of its messages"""
+    def send(queue, *options):
+        db.queen("send", queue, "--dedup-key-from", "n", *options, input=numbered(3))
+
+    def finish():
+        return db.value("SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('jobs', 10)")
+
+    db.queen("configure", "events", "--create", "log", "dedup_window=1ms")
+    db.queen("configure", "jobs", "--create", "work")
+    for finished in 3, 0:
+        send("events")
+        send("jobs")
+        equal((len(db.rows("ls", "events")), finish()), (3, finished))
+    db.queen("drop", "jobs", "--yes")
+    for options in [["--dedup-window", "queue"], ["--on-duplicate", "replace"]] * 2:
+        send("jobs", "--create", "work", *options)
+        equal(finish(), 3)
+    db.queen("configure", "weekly", "--create", "log", "dedup_window=7d")
+    send("weekly")
+    db.sql("UPDATE queen.log_txns SET pushed_at = pushed_at - interval '2 days'")
+    send("weekly")
+    equal(len(db.rows("ls", "weekly")), 3)
+    send("events")
+    equal(len(db.rows("ls", "events")), 6)
+    contains(db.error("send", "events", "-m", "1", "--dedup-window", "1h", status=2), "--dedup-key")
+    contains(db.error("send", "events", "-m", "1", "--dedup-key=k", "--dedup-window", "40d", status=2), "dedup_window")
+
+
+@test
 def slow_pipe(db):
     """with --commit-every, messages from a slow pipe get out while it is open"""
     create(db)

@@ -160,6 +160,8 @@ plan_of(const Arguments &arguments)
 		for (const char *of_work : for_work_queues)
 			arguments.at_most_one_of({of_log, of_work});
 	arguments.at_most_one_of({"dedup-key", "dedup-key-from"});
+	if (arguments.has("dedup-window") && first_given(arguments, {"dedup-key", "dedup-key-from"}) == nullptr)
+		throw UsageError("option --dedup-window needs --dedup-key or --dedup-key-from");
 	arguments.at_most_one_of({"delay", "deliver-at"});
 	plan.route = is_work
 					 ? attribute_of(arguments, "key", "--key names a key for such messages.", fields)
@@ -191,6 +193,33 @@ plan_of(const Arguments &arguments)
 	return plan;
 }
 
+/* Does the queue keep its keys for more than a day anyway? A mere producer cannot tell. */
+bool
+has_longer_window(Connection &connection, const std::string &queue)
+{
+	return connection.run(Statement("SELECT queen.has_right('describe_queues', ").value(queue).sql(")"))
+			   .value()
+			   .boolean() &&
+		   !connection
+				.run(Statement("SELECT FROM queen.describe_queues(")
+						 .value(queue)
+						 .sql(") WHERE (kind = 'log' OR options ->> 'dedup_until' = 'window') "
+							  "AND (options ->> 'dedup_window')::interval > '1 day'"))
+				.empty();
+}
+
+/* A file that is sent again must add nothing, however quick the workers were. But a replacement is meant to run. */
+OptionalText
+dedup_window_for(const Arguments &arguments, Connection &connection, const Destination &to)
+{
+	if (const OptionalText given = filled(arguments, "dedup-window"))
+		return given == "queue" ? std::nullopt : given;
+	if (!arguments.has("dedup-key-from") || to.on_duplicate == "replace" ||
+		(!to.is_new && has_longer_window(connection, to.queue)))
+		return std::nullopt;
+	return "1 day";
+}
+
 /* Only once it is known what kind the queue is. */
 void
 fit_to_queue(const Arguments &arguments, Connection &connection, const OptionalText &found, Destination &to)
@@ -214,6 +243,7 @@ fit_to_queue(const Arguments &arguments, Connection &connection, const OptionalT
 	if (!to.is_work && (to.delay || to.deliver_at) &&
 		first_given(arguments, {"dedup-key", "dedup-key-from"}) != nullptr)
 		throw UsageError("in a log queue, a message for later cannot have a dedup key");
+	to.dedup_window = dedup_window_for(arguments, connection, to);
 	if (!found)
 		to.needs_creating = !connection.run("SELECT current_setting('queen.auto_create')::boolean").value().boolean();
 	if (!to.headers)
@@ -310,6 +340,8 @@ const CommandEntry send_entry({
 		{"type-from", 0, "FIELD", "work queue: take each job's type from this field"},
 		{"dedup-key", 0, "KEY", "the dedup key of a single message"},
 		{"dedup-key-from", 0, "FIELD", "take each message's dedup key from this field"},
+		{"dedup-window", 0, "INTERVAL",
+		 "how long the keys reject duplicates, or queue for what its options say (default: 1 day with --dedup-key-from)"},
 		{"on-duplicate", 0, "ACTION", "work queue: drop (the default), replace or error"},
 		{"headers", 0, "JSON", "an object that is delivered with each message"},
 		{"delay", 0, "INTERVAL", "deliver after this time, such as 10min"},

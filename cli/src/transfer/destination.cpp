@@ -71,7 +71,8 @@ single_calls(const Destination &to, Batch batch, bool is_json)
 		.named("deliver_at", to.deliver_at)
 		.named("priority", to.priority)
 		.named("ttl", to.ttl)
-		.named("on_duplicate", to.on_duplicate);
+		.named("on_duplicate", to.on_duplicate)
+		.named("dedup_window", has_keys ? to.dedup_window : std::nullopt);
 	if (to.max_attempts != 0)
 		statement.named("max_attempts", to.max_attempts);
 	if (has_routes)
@@ -112,7 +113,8 @@ array_call(const Destination &to, Batch batch, bool is_json)
 		.named("deliver_at", to.deliver_at)
 		.named("priority", to.priority)
 		.named("ttl", to.ttl)
-		.named("on_duplicate", to.on_duplicate);
+		.named("on_duplicate", to.on_duplicate)
+		.named("dedup_window", has_keys ? to.dedup_window : std::nullopt);
 	if (to.max_attempts != 0)
 		statement.named("max_attempts", to.max_attempts);
 	if (any_has(batch, &Outgoing::headers))
@@ -139,11 +141,9 @@ add_field(std::string &job, const char *name, const std::string &text)
 Statement
 many_jobs(const Destination &to, Batch batch, bool is_json)
 {
-	const std::pair<const char *, const OptionalText &> options[] = {{"delay", to.delay},
-																	 {"deliver_at", to.deliver_at},
-																	 {"priority", to.priority},
-																	 {"ttl", to.ttl},
-																	 {"on_duplicate", to.on_duplicate}};
+	const std::pair<const char *, const OptionalText &> options[] = {
+		{"delay", to.delay}, {"deliver_at", to.deliver_at},		{"priority", to.priority},
+		{"ttl", to.ttl},	 {"on_duplicate", to.on_duplicate}, {"dedup_window", to.dedup_window}};
 	std::string common;
 	std::string jobs = "[";
 

@@ -37,6 +37,7 @@ struct Destination
 	OptionalText priority;
 	OptionalText ttl;
 	OptionalText on_duplicate;
+	OptionalText dedup_window;
 	std::int64_t max_attempts = 0;
 	std::optional<int> node; /* in a cluster */
 	OptionalText epoch;
