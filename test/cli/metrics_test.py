@@ -23,6 +23,10 @@ def attempt(db, queue, types, error=None):
         pass
 
 
+def expose(db, queue):
+    db.queen("configure", queue, "--create", "work", "expose_errors=true")
+
+
 def scrape(db, *options):
     """The series, of a text in which promtool finds no fault."""
     text = db.queen("metrics", *options, PGOPTIONS="-c queen.failing_after=0").stdout
@@ -98,6 +102,7 @@ def histograms(db):
 @test
 def odd_types(db):
     """types and causes with HTML, quotes, line breaks, escapes or formulas stay text, and causes can be left out"""
+    expose(db, "mail")
     attempt(db, "mail", ODD_TYPES * 5, '=<b>order 4711</b> \\ of "ann"\n  at line 1')
     found, cause = scrape(db), '=<b>order ?</b> \\ of "?"'
     equal(labels_of(found, "queen_job_type_trouble_seconds", "type", "state", "cause"),
@@ -108,8 +113,20 @@ def odd_types(db):
 
 
 @test
+def only_class(db):
+    """a label has only the class of an error, even for a superuser"""
+    attempt(db, "single", "a" * 12, "LookupError: no patient Smithers")
+    attempt(db, "spread", "abcdefghijkl", "no patient Smithers")
+    equal(labels_of(scrape(db), "queen_job_type_trouble_seconds", "cause"), [("LookupError",)])
+    text = db.queen("metrics").stdout.decode()
+    contains(text, 'cause="LookupError"', "queen_queue_trouble_failures{")
+    assert "Smithers" not in text
+
+
+@test
 def spread_failures(db):
     """a queue whose failures are spread over its types is in trouble once the server says so"""
+    expose(db, "spread")
     attempt(db, "spread", "abcdefghijkl", "no stock")
     attempt(db, "single", "a" * 12, "no stock")
     equal(labels_of(scrape(db), "queen_queue_trouble_failures", "queue", "cause"), [("spread", "no stock")])

@@ -353,7 +353,7 @@ def seek(db):
 
 @test
 def seek_beyond_retention(db):
-    """seek says before it asks that retention has deleted a part, and only if it has"""
+    """seek says before it asks that retention has deleted a part, and then needs --allow-gap"""
     db.sql("SELECT queen.create_queue('orders', options => '{\"retention\": \"1 s\"}')")
     db.sql("SELECT queen.subscribe('orders', 'billing'), queen.push('orders', '1', 'p')")
     until(lambda: db.sql("CALL queen.maintain()") or db.value("SELECT queen.deleted_until('orders') IS NOT NULL"))
@@ -363,18 +363,24 @@ def seek_beyond_retention(db):
     words = ["seek", "orders", "-g", "billing"]
     for options in ["--time", "7d"], ["--beginning"], ["--offset", "0", "--partition", "p"]:
         contains(db.error(*words, *options, status=2), "This replay is incomplete: retention has deleted")
-    contains(db.error(*words, "--time", "7d", "--yes", status=0), "queen: warning: replay of queue", "pushed up to")
+        contains(db.error(*words, *options, "--yes"), "--allow-gap")
+        db.queen(*words, *options, "--yes", "--allow-gap")
     for options in ["--time", now], ["--offset", "1", "--partition", "p"], ["--end"]:
         assert "incomplete" not in db.error(*words, *options, "--yes", status=0)
 
 
 @test
 def retry_behind_newer(db):
-    """dead --retry passes on the warning of a broken order, with the replay, and ls shows the copy"""
+    """dead --retry behind a newer message needs --out-of-order, also with a correction, and ls shows the copy"""
     kill_messages(db, "boom")
     db.sql("SELECT queen.push('orders', '2', 'p')")
-    contains(db.error("dead", "orders", "--retry", "--all", status=0), "arrive after newer ones",
+    id = str(db.rows("dead", "orders", "--list")[0]["dead_id"])
+    contains(db.error("dead", "orders", "--retry", "--all"), "--out-of-order",
              "queen.seek('orders', 'billing', 0, partition => 'p')")
+    for options in [id], [id, "-m", "3"]:
+        contains(db.error("dead", "orders", "--retry", *options), "--out-of-order")
+    contains(db.rows("dead", "orders", "--retry", id, "-m", "3", "--out-of-order", "--dry-run")[0]["sql"], "push")
+    db.queen("dead", "orders", "--retry", "--all", "--out-of-order")
     equal([row["msg_offset"] for row in db.rows("ls", "orders")], [2, 1, 0])
 
 

@@ -94,7 +94,8 @@ def signal(db):
     contains(db.error(*by_key, "note", "yes", status=2), "not valid JSON")
     db.sql("SELECT queen.complete(%s, %s)", *job)
     for target in ([id], ["--dedup-key", "order-17"]):
-        contains(db.error("signal", "orders", *target, "approval"), "no unfinished job")
+        contains(db.error("signal", "orders", *target, "approval"), "--missing-ok")
+        equal(db.rows("signal", "orders", *target, "approval", "--missing-ok")[0]["count"], 0)
     contains(db.error("signal", "orders", "order-17", "approval", status=2), "--key")
     for wrong in ([id], ["--key", "k", id, "approval", "1"], ["--key", "", "approval"], [id, ""]):
         db.error("signal", "orders", *wrong, status=2)
@@ -143,18 +144,24 @@ def failures_on_display(db):
 
 @test
 def program_results(db):
-    """a program's JSON reaches the job that needs it, and no other output makes a job fail"""
-    said = {"whole": '{\n  "a": "é"\n}', "last": 'working\n[1, 2]', "text": "done", "zero": '"\\u0000"', "none": "",
-            "tiny": "1e-99999", "long": "0." + "1" * 20000}
-    add_flow(db, {**{name: {"say": text} for name, text in said.items()},
+    """a program's JSON reaches the job that needs it, and any other answer makes a dead letter of a needed job"""
+    add_flow(db, {"whole": {"say": '{\n  "a": "é"\n}'}, "last": {"say": 'working\n[1, 2]'}, "none": {"say": ""},
                   "chatty": {"say": "working\n", "times": 300000, "then": "5"},
-                  "large": {"say": " ", "times": 3 << 20, "then": "1"},
-                  "open": {**SEALED, "say": '"secret"'}, "sealed": {**SEALED, "say": json.dumps(SEALED)}})
-    contains(work(db, "parts", *SPEAKER), "working\n[1, 2]\n", "longer than 1 MB", "cannot store", "not encrypted")
+                  "sealed": {**SEALED, "say": json.dumps(SEALED)}})
+    contains(work(db, "parts", *SPEAKER), "working\n[1, 2]\n")
     needs = json.loads(work(db, "sums", *SPEAKER))
     equal({job["state"] for job in needs.values()}, {"completed"})
-    equal(results_in(needs), {"whole": {"a": "é"}, "last": [1, 2], "chatty": 5, "sealed": SEALED,
-                              **dict.fromkeys(["text", "zero", "none", "tiny", "long", "large", "open"])})
+    equal(results_in(needs), {"whole": {"a": "é"}, "last": [1, 2], "chatty": 5, "sealed": SEALED, "none": None})
+    for message, fault in [({"say": "done"}, "is not JSON"), ({"say": '"\\u0000"'}, "cannot store"),
+                           ({"say": "1e-99999"}, "its answer"), ({"say": "0." + "1" * 20000}, "its answer"),
+                           ({"say": " ", "times": 3 << 20, "then": "1"}, "longer than 1 MB"),
+                           ({**SEALED, "say": '"secret"'}, "not encrypted")]:
+        add_flow(db, {"needed": message})
+        db.sql("SELECT queen.enqueue('parts', %s)", json.dumps(message))
+        needed, other = db.rows("work", "parts", "--until-empty", *SPEAKER)
+        equal((needed["outcome"], other["outcome"]), ("dead", "completed"))
+        contains(needed["error"], fault, "--results none")
+    equal(db.sql("SELECT DISTINCT state FROM queen.list_jobs('sums')"), [("waiting",)])
 
 
 @test
@@ -172,65 +179,85 @@ def which_results(db):
 
 @test
 def denied_needs(db):
-    """a role that may not read needs runs its jobs, with one warning"""
+    """a role that may not read needs runs no job without them"""
     db.sql("CREATE ROLE taker LOGIN; SELECT queen.grant_consumer('taker')")
     db.sql("REVOKE ALL ON FUNCTION queen.await_step FROM taker")
-    for _ in range(2):
-        add_flow(db, {"a": {}})
+    add_flow(db, {"a": {}})
     work(db, "parts", *SPEAKER)
-    equal(work(db, "-U", "taker", "sums", *SPEAKER).count("may not call queen.await_step"), 1)
-    equal(db.sql("SELECT state FROM queen.list_jobs('sums')"), [])
+    [line] = db.rows("work", "-n", "1", "-U", "taker", "sums", *SPEAKER)
+    equal(line["outcome"], "failed")
+    contains(line["error"], "could not read the results", "await_step")
 
 
 @test
 def other_encoding(db):
-    """a result that the database's encoding lacks is left out, and the job completes"""
+    """a result that the database's encoding lacks fails only its own job"""
     db.sql("CREATE DATABASE latin ENCODING LATIN1 LOCALE 'C' TEMPLATE template0")
     db.sql("CREATE EXTENSION queen", dbname="latin")
-    add_flow(db, {"a": "é", "b": "other"}, dbname="latin")
-    work(db, "-d", "latin", "parts", "--", "sed", "s/other/€/")
-    equal(results_in(json.loads(work(db, "-d", "latin", "sums", *SPEAKER))), {"a": "é", "b": None})
+    add_flow(db, {"a": "é"}, dbname="latin")
+    add_flow(db, {"b": "other"}, dbname="latin")
+    lines = db.rows("work", "--until-empty", "-d", "latin", "parts", "--", "sed", "s/other/€/")
+    equal([line["outcome"] for line in lines], ["completed", "dead"])
+    equal(results_in(json.loads(work(db, "-d", "latin", "sums", *SPEAKER))), {"a": "é"})
     db.sql("DROP DATABASE latin WITH (FORCE)")
 
 
 @test
 def many_needs(db):
-    """needs are read beyond their first page, and are null above 16 MB"""
+    """needs are read beyond their first page, and fail the job above 16 MB"""
     for count, result in [(10001, 1), (17, "x" * (1 << 20))]:
         add_flow(db, {str(n): 0 for n in range(count)})
         while db.sql("SELECT queen.complete(message_id, receipt, %s) FROM queen.dequeue('parts', 1000)",
                      json.dumps(result)):
             pass
-        needs = json.loads(work(db, "sums", "--results", "none", "--", sys.executable, "-c", """if True:
+        done = db.queen("work", "sums", "-n", "1", "--results", "none", "--", sys.executable, "-c", """if True:
             import json, os
-            needs = json.load(open(os.environ["QUEEN_NEEDS_FILE"]))
-            print(json.dumps(needs and len(needs)))"""))
-        equal(needs, count if result == 1 else None)
+            print(len(json.load(open(os.environ["QUEEN_NEEDS_FILE"]))))""")
+        if result == 1:
+            equal(int(done.stderr), count)
+        else:
+            contains(done.stdout.decode(), '"failed"', "exceed 16 MB")
 
 
 @test
 def url_results(db):
-    """a response is a result if it is whole; needs come in a header, or in the signed body"""
+    """a response is a result if it is whole; needs wait for --needs, and come in a header or in the signed body"""
     answers = {b'"json"': (200, {}, b'{"a": "100%"}'), b'"text"': (200, {}, b"OK"),
                b'"cut"': (200, {"Content-Length": 9, "Connection": "close"}, iter([b"123"])),
                b'"long"': (200, {}, json.dumps("x" * 500000).encode())}
     with Endpoint(lambda request: answers.get(request.body, 204)) as endpoint:
-        def request_of_sum(names, *options):
-            add_flow(db, {name: name for name in names})
-            work(db, "parts", "--url", endpoint.url)
-            db.queen("work", "sums", "-n", "1", "--url", endpoint.url, *options,
-                     QUEEN_WEBHOOK_SECRET=base64.b64encode(b"k" * 32).decode())
-            return endpoint.requests[-1]
+        def post_sum(*options):
+            """The worker's line, and the request if there was one."""
+            before = len(endpoint.requests)
+            [line] = db.rows("work", "sums", "-n", "1", "--url", endpoint.url, *options,
+                             QUEEN_WEBHOOK_SECRET=base64.b64encode(b"k" * 32).decode())
+            return line, endpoint.requests[-1] if len(endpoint.requests) > before else None
 
-        for options in [], ["--defaults", "1.4"]:
-            assert "Queen-Needs" not in request_of_sum(["json"], *options).headers
-        request = request_of_sum(["json", "text", "cut"], "--needs", "header")
+        def finish_part(name):
+            id = add_flow(db, {name: name})
+            return id, db.rows("work", "parts", "--until-empty", "--url", endpoint.url)[0]["outcome"]
+
+        equal([finish_part(name)[1] for name in ("text", "cut")], ["dead", "dead"])
+        id, _ = finish_part("json")
+        db.sql("SELECT queen.enqueue('sums', '0', priority => 'low')")
+        withheld, plain = db.rows("work", "sums", "-n", "1", "--url", endpoint.url)
+        equal((withheld["outcome"], plain["outcome"]), ("returned", "completed"))
+        equal([request.body for request in endpoint.requests[3:]], [b"0"])
+        [(state, attempts, why)] = db.sql("SELECT state, attempts, wait_detail FROM queen.get_job('sums', %s)", id)
+        equal((state, attempts), ("scheduled", 0))
+        contains(why, "--needs")
+        db.queen("run", "sums", id)
+        assert "Queen-Needs" not in post_sum("--needs", "none")[1].headers
+        finish_part("json")
+        request = post_sum("--needs", "header")[1]
         equal(request.body, b"{}")
-        equal(results_in(json.loads(urllib.parse.unquote(request.headers["Queen-Needs"]))),
-              {"json": {"a": "100%"}, "text": None, "cut": None})
+        equal(results_in(json.loads(urllib.parse.unquote(request.headers["Queen-Needs"]))), {"json": {"a": "100%"}})
         assert "Queen-Needs" not in endpoint.requests[0].headers
-        equal(request_of_sum(["long"], "--needs", "header").headers["Queen-Needs"], "null")
-        request = request_of_sum(["long"], "--needs", "body")
+        id, _ = finish_part("long")
+        line, request = post_sum("--needs", "header")
+        equal((line["outcome"], request), ("failed", None))
+        contains(line["error"], "--needs body")
+        request = post_sum("--needs", "body")[1]
     body = json.loads(request.body)
     equal((body["message"], results_in(body["needs"])), ({}, {"long": "x" * 500000}))
     signed = f"{request.headers['webhook-id']}.{request.headers['webhook-timestamp']}.".encode() + request.body

@@ -44,15 +44,21 @@ def counted(db):
 
 
 @test
-def warned(db):
-    """the outcome has the server's warning"""
+def out_of_order(db):
+    """a retry behind newer messages must be accepted, and no filter may be empty"""
     db.sql("SELECT queen.push('orders', to_jsonb(n)) FROM generate_series(1, 2) n")
     db.sql("SELECT queen.nack(lease, dead => true) FROM queen.pop('orders', '<b>')")
     with Site(db) as site:
         visitor = site.visitor()
         target = address("/action", do="retry-dead", queue="orders", all="yes")
-        outcome = visitor.outcome(visitor.post(target, visitor.form(target)))
-        contains(outcome.text, "Retried 1 dead letter.", "arrive after newer ones", "queen.seek('orders', '<b>', 0")
+        refused = visitor.post(target, visitor.form(target))
+        equal((refused.status, dead(db, "orders")), (422, 1))
+        contains(refused.text, 'yes for "Even behind newer messages"', "queen.seek('orders', '<b>', 0")
+        for name, value in ("group", ""), ("containing", "{ }"), ("headers", "{}"):
+            contains(visitor.get(address("/action", do="discard-dead", queue="orders", **{name: value})).text,
+                     "must not be empty")
+        outcome = visitor.outcome(visitor.post(target, {**visitor.form(target), "out_of_order": "yes"}))
+        contains(outcome.text, "Retried 1 dead letter.")
 
 
 @test

@@ -38,18 +38,18 @@ definitions()
 		 "run_job",
 		 {"state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "priority",
 		  "delay"}},
-		{"signal", plan_signal, "producer", "signal_job", {"id", "dedup_key", "step", "value", "keep"}},
+		{"signal", plan_signal, "producer", "signal_job", {"id", "dedup_key", "step", "value", "keep", "missing_ok"}},
 		{"correct",
 		 plan_correct,
 		 "admin",
 		 "run_job",
-		 {"id", "message", "payload", "merge", "delay", "priority", "forget"}},
+		 {"id", "message", "payload", "merge", "delay", "priority", "forget", "out_of_order"}},
 		{"retry-dead",
 		 plan_retry_dead,
 		 "admin",
 		 "retry_dead",
 		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "search",
-		  "type", "since", "before", "max_rows", "delay", "forget"}},
+		  "type", "since", "before", "max_rows", "delay", "forget", "out_of_order"}},
 		{"discard-dead",
 		 plan_discard_dead,
 		 "admin",
@@ -58,8 +58,8 @@ definitions()
 		  "type", "since", "before", "max_rows"}},
 		{"skip", plan_skip, "admin", "skip", {"group", "partition", "offset"}},
 		{"retry-blocked", plan_retry_blocked, "admin", "retry_blocked", {"group", "partition"}},
-		{"seek", plan_seek, "admin", "seek", {"group", "partition", "to", "time", "offset"}},
-		{"move-group", plan_move_group, "admin", "seek", {"group", "position"}},
+		{"seek", plan_seek, "admin", "seek", {"group", "partition", "to", "time", "offset", "allow_gap"}},
+		{"move-group", plan_move_group, "admin", "seek", {"group", "position", "allow_gap"}},
 		{"dismiss", plan_dismiss, "admin", "dismiss_problem", {"code", "group", "subject"}},
 		{"purge", plan_purge, "admin", "purge_queue", {}},
 		{"drop", plan_drop, "admin", "drop_queue", {}},
@@ -79,6 +79,13 @@ definitions()
 	return all;
 }
 
+bool
+is_empty_json(std::string text)
+{
+	std::erase_if(text, [](unsigned char byte) { return std::isspace(byte) != 0; });
+	return text == "{}" || text == "[]";
+}
+
 const Definition &
 definition_for(const std::string &name, const ActionParameters &parameters)
 {
@@ -90,6 +97,10 @@ definition_for(const std::string &name, const ActionParameters &parameters)
 	for (const auto &[parameter, value] : parameters)
 		if (parameter != "queue" && std::ranges::count(found->parameters, parameter) == 0)
 			throw UsageError("action " + in_quotes(name) + " has no parameter " + in_quotes(parameter));
+	/* every message contains these */
+	for (const char *filter : {"containing", "headers"})
+		if (parameters.contains(filter) && is_empty_json(parameters.at(filter)))
+			throw UsageError(in_quotes(filter) + " must not be empty");
 	return *found;
 }
 

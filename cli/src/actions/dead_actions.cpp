@@ -422,6 +422,34 @@ refuse_for_log(const Plan &plan, const char *parameter)
 		throw UsageError(in_quotes(parameter) + " is only for the jobs of a work queue");
 }
 
+Statement
+ask_out_of_order(Plan &plan)
+{
+	return plan.ask_flag("out_of_order", "Even behind newer messages",
+						 "A consumer that keeps the latest state would overwrite it with an older one.");
+}
+
+/* What queen.retry_dead refuses, a correction must not do either. */
+void
+refuse_behind_newer(const Plan &plan, const Row &dead)
+{
+	if (plan.is_preview || dead["msg_offset"].is_null() ||
+		plan.connection
+			.run(Statement("SELECT FROM queen.list_partitions(")
+					 .value(plan.queue)
+					 .sql(", 1")
+					 .named("prefix", dead["partition"].text())
+					 .sql(") WHERE partition = ")
+					 .value(dead["partition"].text())
+					 .sql(" AND end_offset > ")
+					 .value(dead["msg_offset"].integer()))
+			.empty())
+		return;
+	throw Error("the corrected message would arrive after newer ones of partition " +
+					in_quotes(dead["partition"].text()),
+				"If their order does not matter, pass out_of_order => true.");
+}
+
 /* Through a proxy the two commit separately, and a push that fails must not cost the dead letter. */
 void
 push_then_delete(Plan &plan, const Statement &push, const Statement &deletion)
@@ -457,10 +485,13 @@ correct_log_message(Plan &plan, const std::string &id)
 	tell_letter(plan, found[0]);
 
 	const std::optional<Content> content = ask_content(plan, found[0]);
+	const bool keeps_order = ask_out_of_order(plan).text().empty();
 	std::vector<std::string> dead_ids;
 
 	if (!content)
 		return;
+	if (keeps_order)
+		refuse_behind_newer(plan, found[0]);
 	/* a message that failed in several groups has a letter for each */
 	for (const Row row : found)
 		dead_ids.push_back(row["dead_id"].text());
@@ -492,6 +523,7 @@ plan_retry_dead(Plan &plan)
 	const bool is_work = plan.kind() == "work";
 	const bool by_id = plan.parameters.contains("id");
 	const OptionalText delay = is_work ? plan.ask_delay() : std::nullopt;
+	const Statement order = is_work ? Statement() : ask_out_of_order(plan);
 
 	if (!is_work)
 		for (const char *parameter : {"delay", "forget"})
@@ -503,7 +535,7 @@ plan_retry_dead(Plan &plan)
 	else
 		plan.effect =
 			"The messages are added at the end of their partitions with new ids, only for the groups in which "
-			"they failed. They arrive after any newer ones; to keep the order, seek back to them instead.";
+			"they failed. If there are newer ones, only a seek back to them keeps the order.";
 	plan.effect += " One that fails again becomes a dead letter again.";
 
 	const Letters letters = by_id ? find_letters(plan) : Letters();
@@ -511,10 +543,13 @@ plan_retry_dead(Plan &plan)
 	if (by_id && is_work)
 		plan.statement = run_dead_jobs(plan, letters.message_ids, delay);
 	else if (by_id)
-		plan.statement = plan.call("retry_dead").sql(", dead_ids => ").array(letters.dead_ids).sql(")");
+		plan.statement = plan.call("retry_dead").sql(", dead_ids => ").array(letters.dead_ids).append(order).sql(")");
 	else
-		plan.statement =
-			Statement("SELECT queen.retry_dead(").append(select_letters(plan)).named("delay", delay).sql(")");
+		plan.statement = Statement("SELECT queen.retry_dead(")
+							 .append(select_letters(plan))
+							 .named("delay", delay)
+							 .append(order)
+							 .sql(")");
 	judge_by_count(plan, delay ? "Scheduled" : "Retried", delay ? " for a retry " + when_text(delay) : "", letters);
 	if (plan.parameters.contains("forget") && by_id)
 		forget_first(plan, " AND", from_ids(letters.message_ids));

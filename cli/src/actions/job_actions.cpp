@@ -2,6 +2,7 @@
  * job_actions.cpp: cancelling, running and signalling the jobs of a work queue.
  */
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "actions/plan.h"
 #include "output/units.h"
@@ -137,12 +138,8 @@ ask_force(Plan &plan, bool may_be_running)
 {
 	plan.destroys = true;
 	if (may_be_running)
-		plan.ask({"force",
-				  "Revoke the lease of a running job",
-				  "no",
-				  "Otherwise its worker may still complete it. Either way it is not delivered again.",
-				  false,
-				  {"no", "yes"}});
+		return plan.ask_flag("force", "Revoke the lease of a running job",
+							 "Otherwise its worker may still complete it. Either way it is not delivered again.");
 	return plan.flag("force") ? Statement(", force => true") : Statement();
 }
 
@@ -355,7 +352,11 @@ plan_signal(Plan &plan)
 	const std::string target = key ? *key : plan.required("id");
 	const std::string job = key ? "job with the dedup key " + in_quotes(target) : "job " + target;
 	const std::string signal = "signal " + in_quotes(plan.required("step"));
+	std::vector<std::string> options;
 
+	for (const char *option : {"keep", "missing_ok"})
+		if (plan.flag(option))
+			options.push_back(fmt::format(R"("{}": true)", option));
 	plan.title = fmt::format("Send {} to the {} in queue {}", signal, job, in_quotes(plan.queue));
 	plan.verb = "Send";
 	plan.effect = "The job goes on as soon as it waits for this signal. This cannot be undone.";
@@ -365,7 +366,8 @@ plan_signal(Plan &plan)
 			.value(target)
 			.named("step", plan.required("step"))
 			.named("result", plan.ask({"value", "Value", "", "JSON, which the job gets. It may be blank."}))
-			.named("options", plan.flag("keep") ? OptionalText(R"({"keep": true})") : std::nullopt)
+			.named("options",
+				   options.empty() ? std::nullopt : OptionalText(fmt::format("{{{}}}", fmt::join(options, ", "))))
 			.sql(")");
 	plan.judge = [job, signal](const Result &result) {
 		const std::string verdict = result.value().text();
@@ -375,7 +377,7 @@ plan_signal(Plan &plan)
 		if (verdict == "kept")
 			return changed(1, fmt::format("Kept {} for the next wait of the {}.", signal, job));
 		if (verdict != "too_late")
-			return unchanged(fmt::format("There is no unfinished {}.", job));
+			return Outcome{true, fmt::format("There is no unfinished {}.", job)};
 
 		Outcome outcome = unchanged(fmt::format("The {} already has {}, or its wait has timed out.", job, signal));
 

@@ -101,6 +101,13 @@ Plan::ask_delay()
 	return ask({"delay", "Delay", "", "For example: 10 minutes. Blank means at once."});
 }
 
+Statement
+Plan::ask_flag(Sql name, const char *label, const char *help)
+{
+	ask({std::string(name.text), label, "no", help, false, {"no", "yes"}});
+	return flag(std::string(name.text)) ? Statement(", ").sql(name).sql(" => true") : Statement();
+}
+
 std::optional<Result>
 Plan::look(const Statement &query) const
 {

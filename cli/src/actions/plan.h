@@ -29,6 +29,9 @@ struct Plan : Preview
 	OptionalText ask(ActionInput input);
 	OptionalText ask_delay();
 
+	/* Offers a choice of no or yes. Returns ", name => true" for yes, and otherwise nothing. */
+	Statement ask_flag(Sql name, const char *label, const char *help);
+
 	/* Nothing if it takes too long, or if this is no preview. */
 	std::optional<Result> look(const Statement &query) const;
 

@@ -87,7 +87,7 @@ compare_options(Plan &plan, const std::string &options)
 			"WHEN key NOT IN ('retention', 'completed_retention', 'dead_retention', 'group_expiry', 'keep_finished') "
 			"THEN false "
 			"WHEN key = 'keep_finished' AND 'off' IN (old.value, new.value) THEN old.value <> 'off' "
-			"WHEN new.value IS NULL THEN key NOT IN ('retention', 'group_expiry') "
+			"WHEN new.value IS NULL THEN key NOT IN ('retention', 'group_expiry', 'dead_retention') "
 			"WHEN 'off' IN (old.value, new.value) THEN new.value <> 'off' "
 			"ELSE new.value::interval < old.value::interval END AS deletes FROM ")
 			.append(options_in_force(plan))

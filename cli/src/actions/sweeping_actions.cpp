@@ -160,12 +160,20 @@ plan_removal(Plan &plan, Sql function, const char *verb, const char *done)
 	};
 }
 
+Statement
+ask_allow_gap(Plan &plan)
+{
+	return plan.ask_flag("allow_gap", "Even if the replay is incomplete",
+						 "Retention may have deleted some of the messages from there on.");
+}
+
 void
-plan_move(Plan &plan, Seek seek, const OptionalText &to)
+plan_move(Plan &plan, Seek seek, const OptionalText &to, const Statement &consent)
 {
 	const std::string target = to ? "the " + *to : seek.time ? *seek.time : fmt::format("offset {}", *seek.offset);
 	const std::string move =
 		fmt::format("group {} of queue {} to {}", in_quotes(seek.group), in_quotes(plan.queue), target);
+	const Statement gap = to == "end" ? Statement() : consent;
 
 	if (to == "beginning")
 		seek.offset = 0;
@@ -185,7 +193,7 @@ plan_move(Plan &plan, Seek seek, const OptionalText &to)
 						 .value(seek.group);
 	if (seek.offset)
 		plan.statement.named("msg_offset", *seek.offset);
-	plan.statement.named("at", seek.time).named("partition", seek.partition).sql(")");
+	plan.statement.named("at", seek.time).named("partition", seek.partition).append(gap).sql(")");
 	plan.judge = [move](const Result &result) {
 		return changed(result.value().integer(),
 					   fmt::format("Moved {} in {}.", move, counted(result.value().integer(), "partition")));
@@ -206,7 +214,7 @@ plan_seek(Plan &plan)
 		throw UsageError("one position is needed", "Choose the beginning, the end, a time or an offset.");
 	if (seek.offset && !seek.partition)
 		throw UsageError("an offset needs a partition", "Each partition counts its own offsets.");
-	plan_move(plan, seek, to);
+	plan_move(plan, seek, to, ask_allow_gap(plan));
 }
 
 /* The same for a page, which asks for the position in one field. */
@@ -216,6 +224,7 @@ plan_move_group(Plan &plan)
 	const std::string group = plan.required("group");
 	const OptionalText position =
 		plan.ask({"position", "Move to", "", "beginning, end, or a time such as 2027-01-31 09:00+01"});
+	const Statement gap = ask_allow_gap(plan);
 	const bool is_time = position != "beginning" && position != "end";
 
 	plan.title = fmt::format("Move group {} of queue {}", in_quotes(group), in_quotes(plan.queue));
@@ -223,7 +232,7 @@ plan_move_group(Plan &plan)
 	plan.effect = "Moving back repeats messages, and moving forward passes over them. This cannot be undone.";
 	plan.destroys = true;
 	if (position)
-		plan_move(plan, {group, {}, is_time ? position : std::nullopt, {}}, is_time ? std::nullopt : position);
+		plan_move(plan, {group, {}, is_time ? position : std::nullopt, {}}, is_time ? std::nullopt : position, gap);
 }
 
 void
@@ -263,7 +272,7 @@ plan_drop(Plan &plan)
 						 "scheduled, ready, running, retrying, dead, completed, cancelled, expired, replaced, waiting");
 	else
 		tell_count(plan, "Timers", "SELECT queen.count_timers(");
-	tell_count(plan, "Cron rules", "SELECT count(*) FROM queen.list_cron_rules(", ", max_rows => 100000)");
+	tell_count(plan, "Cron rules", "SELECT count(*) FROM queen.list_cron_rules(");
 	if (kind == "log")
 	{
 		tell_count(plan, "Dead letters", "SELECT sum(count) FROM queen.list_dead_causes(",

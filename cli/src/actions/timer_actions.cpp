@@ -42,7 +42,7 @@ from_rule(const Plan &plan, const std::string &key)
 	return Statement(" FROM queen.list_cron_rules(")
 		.value(plan.queue)
 		.named("after_key", last > 0 ? OptionalText(key.substr(0, last)) : std::nullopt)
-		.sql(", max_rows => 100000) WHERE timer_key = ")
+		.sql(") WHERE timer_key = ")
 		.value(key);
 }
 

@@ -45,8 +45,7 @@ types_of_causes(const DeadSelection &selection)
 		return Statement("(SELECT NULL::text AS cause, NULL::text[] AS types) t");
 	return Statement("(SELECT cause, array_agg(type ORDER BY count DESC, type) AS types FROM queen.list_job_causes(")
 		.value(selection.queue)
-		.sql(
-			", 'dead', max_rows => 10000) WHERE type IS NOT NULL AND (SELECT kind = 'work' FROM queen.describe_queues(")
+		.sql(", 'dead') WHERE type IS NOT NULL AND (SELECT kind = 'work' FROM queen.describe_queues(")
 		.value(selection.queue)
 		.sql(")) GROUP BY cause) t");
 }
@@ -184,6 +183,7 @@ change(Steering &steering, const Arguments &arguments)
 	if (arguments.operands.empty())
 		throw UsageError("a queue is needed to retry or discard dead letters");
 	steering.take({"all", "delay", "message", "merge", "forget"});
+	steering.take_as("out-of-order", "out_of_order");
 	steering.take_as("limit", "max_rows");
 	steering.take_ids(true);
 	if (!steering.parameters.contains("id") && !arguments.has("all") &&
@@ -192,7 +192,7 @@ change(Steering &steering, const Arguments &arguments)
 						 "Give ids, \"-\" for ids from a pipe, a filter such as --error, or --all.");
 	if (arguments.has("discard"))
 	{
-		steering.refuse({"delay", "message", "merge", "forget"}, "with --discard");
+		steering.refuse({"delay", "message", "merge", "forget", "out-of-order"}, "with --discard");
 		return steering.perform("discard-dead", arguments.operands.size() == 1);
 	}
 	if (!arguments.has("message") && !arguments.has("merge"))
@@ -219,7 +219,8 @@ dead(const Arguments &arguments)
 			steering.parameters[option] = *time_option(steering.connection(), arguments, option);
 	if (arguments.has("retry") || arguments.has("discard"))
 		return change(steering, arguments);
-	steering.refuse({"delay", "message", "merge", "forget", "dry-run", "yes"}, "without --retry or --discard");
+	steering.refuse({"delay", "message", "merge", "forget", "out-of-order", "dry-run", "yes"},
+					"without --retry or --discard");
 	needing_right("admin", [&] { show(steering, arguments); });
 	return ExitStatus::ok;
 }
@@ -263,6 +264,7 @@ const CommandEntry dead_entry({
 		{"message", 'm', "JSON", "retry one letter with this message"},
 		{"merge", 0, "JSON", "retry one letter with these fields replaced or added"},
 		{"forget", 0, "STEP", "delete the saved failures of this step, so that the retry runs it again"},
+		{"out-of-order", 0, nullptr, "retry messages of a log even if their partitions have newer ones"},
 		dry_run_option,
 		yes_option,
 		format_option,

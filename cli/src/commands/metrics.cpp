@@ -103,10 +103,10 @@ const CommandEntry metrics_entry({
 		"Prints the metrics of the database in Prometheus' text format. Connect as a member of pg_monitor.\n"
 		"A proxy adds the metrics of its cluster. Those of queues and job types are each server's own, so scrape the nodes too.\n"
 		"With --listen, serves them at /metrics until it is stopped. Anyone who reaches the port sees the names "
-		"and figures of the queues and job types, and why jobs are failing, but no message. "
+		"and figures of the queues and job types, and the class of the error with which jobs fail; its words only if the queue has the option expose_errors. "
 		"While the database is down, the answer is 503.",
 	.options = {{"listen", 0, "[ADDRESS:]PORT", "serve them here; a port alone is on 127.0.0.1"},
-				{"no-causes", 0, nullptr, "leave out the label \"cause\", which has words of errors"}},
+				{"no-causes", 0, nullptr, nullptr}},
 	.examples = {{"Print them once", "queen metrics -d shop"},
 				 {"For a Prometheus on another machine", "queen metrics -d shop -U prometheus --listen 0.0.0.0:8433"}},
 	.run = run_metrics,

@@ -19,6 +19,7 @@ seek(const Arguments &arguments)
 	if (!arguments.has("group"))
 		throw UsageError("a consumer group is needed", "Add --group. \"queen ls QUEUE --groups\" lists them.");
 	steering.take({"group", "partition", "offset"});
+	steering.take_as("allow-gap", "allow_gap");
 	if (arguments.has("time"))
 		steering.parameters["time"] = *time_option(steering.connection(), arguments, "time");
 	else if (arguments.has("beginning") || arguments.has("end"))
@@ -43,10 +44,11 @@ const CommandEntry seek_entry({
 	{
 		{"group", 'g', "GROUP", "the consumer group; required"},
 		{"partition", 0, "PARTITION", "only this partition"},
-		{"beginning", 0, nullptr, "to the oldest retained message"},
+		{"beginning", 0, nullptr, "to the first message"},
 		{"end", 0, nullptr, "past all messages"},
 		{"time", 0, "TIME", "to the first message pushed at this time or later; 2h means two hours ago"},
 		{"offset", 0, "OFFSET", "to this offset of the partition, or of \"Default\""},
+		{"allow-gap", 0, nullptr, "replay even if retention has deleted some of the messages"},
 		dry_run_option,
 		yes_option,
 		format_option,

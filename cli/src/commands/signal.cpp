@@ -24,6 +24,7 @@ send_signal(const Arguments &arguments)
 	if (name_at == 2 && !queries::is_uuid(id) && !queries::is_short_id(id))
 		throw UsageError("invalid id \"" + id + "\"", "Give the job's message_id, or its dedup key with --key.");
 	steering.take({"keep"});
+	steering.take_as("missing-ok", "missing_ok");
 	steering.take_as("key", "dedup_key");
 	steering.take_as("dedup-key", "dedup_key");
 	steering.parameters["step"] = arguments.operands[name_at];
@@ -63,6 +64,7 @@ const CommandEntry signal_entry({
 		{"key", 0, "KEY", "in place of an id, the job that holds this dedup key"},
 		{"dedup-key", 0, "KEY", "the same, as queen send calls it"},
 		{"keep", 0, nullptr, "keep a signal that comes too late for the next wait"},
+		{"missing-ok", 0, nullptr, "succeed if there is no such job, or it has finished"},
 		dry_run_option,
 		format_option,
 	},

@@ -79,6 +79,20 @@ states_of(const Arguments &arguments)
 	return fmt::format("{}", fmt::join(selection.states, ", "));
 }
 
+/* The server's hints name its arguments. */
+void
+name_flag(std::string &hint)
+{
+	static constexpr std::pair<std::string_view, const char *> flags[] = {
+		{"out_of_order => true", "--out-of-order"},
+		{"allow_gap => true", "--allow-gap"},
+		{R"(options => '{"missing_ok": true}')", "--missing-ok"}};
+
+	for (const auto &[argument, flag] : flags)
+		if (const size_t at = hint.rfind(argument); at != std::string::npos)
+			hint.replace(at, argument.size(), flag);
+}
+
 } // namespace
 
 Steering::Steering(const Arguments &arguments) : format(row_format(arguments)), arguments_(arguments)
@@ -94,7 +108,8 @@ Steering::take_as(const char *option, const char *parameter)
 
 	if (!arguments_.has(option))
 		return;
-	if (name == "all" || name == "force" || name == "keep")
+	if (name == "all" || name == "force" || name == "keep" || name == "out-of-order" || name == "allow-gap" ||
+		name == "missing-ok")
 		parameters[parameter] = "yes";
 	else if (name == "state")
 		parameters[parameter] = states_of(arguments_);
@@ -297,10 +312,18 @@ Steering::perform(const std::string &action, bool may_be_idle)
 	else if (preview.is_bulk || parameters.contains("merge"))
 		std::fputs(described(preview, "").c_str(), stderr);
 
-	Outcome outcome = run_action(connection(), action, preview.parameters);
+	try
+	{
+		Outcome outcome = run_action(connection(), action, preview.parameters);
 
-	outcome.succeeded |= may_be_idle && !outcome.is_partial;
-	return report(action, outcome);
+		outcome.succeeded |= may_be_idle && !outcome.is_partial;
+		return report(action, outcome);
+	}
+	catch (Error &error)
+	{
+		name_flag(error.hint);
+		throw;
+	}
 }
 
 } // namespace queen::cli

@@ -368,7 +368,7 @@ standings_of(Connection &db, const Row &message)
 			.sql(
 				", dead AS MATERIALIZED (SELECT d.* FROM m, queen.search_dead(m.queue, max_rows => 2147483647, dead_ids => "
 				"ARRAY(SELECT dead_id FROM queen.find(m.queue, m.id, m.partition) WHERE place = 'dead')) d), "
-				"blocked AS MATERIALIZED (SELECT b.* FROM m, queen.list_blocked(m.queue, 1000) b "
+				"blocked AS MATERIALIZED (SELECT b.* FROM m, queen.list_blocked(m.queue) b "
 				"WHERE b.partition = m.partition AND b.reason = 'retry delay') "
 				"SELECT g.consumer_group, CASE WHEN d.dead_id IS NOT NULL THEN 'dead' "
 				"WHEN p.committed >= m.at THEN 'done' "

@@ -42,6 +42,8 @@ constexpr Remedy remedies[] = {
 	{"paused", "Queue", "/queue", "", "Resume it when the reason for the pause is gone."},
 	{"blocked_partitions", "Partitions", "/queue", "#blocked",
 	 "Fix the cause of the error and retry the group, or skip the message."},
+	{"unread_deleted", "Options", "/queue", "#options",
+	 "Repair what the group keeps, raise the option retention, and dismiss this."},
 	{"expired_jobs", "Options", "/queue", "#options"},
 	{"new_dead_letters", "Causes", "/dead", "", "Fix the cause, then retry them."},
 	{"unseen_dead_letters", "Causes", "/dead", "", "Fix the cause and retry them, or dismiss this."},

@@ -118,7 +118,7 @@ confirmation(const Request &request, const Preview &preview, const Data &problem
 
 /* The confirmation again, with all that was typed, even if that is what the action cannot be previewed with. */
 Response
-confirmation_after(Request &request, const Url &form, const Error &error)
+confirmation_after(Request &request, const Url &form, Error error)
 {
 	const std::string name = request.required("do");
 	const ActionParameters typed = confirmed_parameters(form);
@@ -134,6 +134,10 @@ confirmation_after(Request &request, const Url &form, const Error &error)
 			if (typed.contains(input.name))
 				input.value = typed.at(input.name);
 	}
+	/* the server's hints name its arguments */
+	for (const ActionInput &input : preview.inputs)
+		if (const std::string argument = input.name + " => true"; error.hint.find(argument) != std::string::npos)
+			error.hint.replace(error.hint.rfind(argument), argument.size(), "yes for \"" + input.label + "\"");
 
 	Response response = confirmation(request, preview, error);
 

@@ -21,8 +21,9 @@ constexpr int queues_per_page = 10;
 constexpr int timers_per_queue = 5;
 
 /* A job that was postponed is scheduled without being a timer. */
-constexpr Sql or_has_postponed_jobs = " OR CASE WHEN kind = 'work' THEN EXISTS "
-									  "(SELECT FROM queen.list_jobs(queue, 'scheduled') WHERE timer_key IS NULL) END";
+constexpr Sql or_has_postponed_jobs =
+	" OR CASE WHEN kind = 'work' THEN EXISTS "
+	"(SELECT FROM queen.list_jobs(queue, 'scheduled', max_rows => 100) WHERE timer_key IS NULL) END";
 
 constexpr Sql last_outcome =
 	", (SELECT outcome FROM queen.list_cron_runs(queue, timer_key, 3) WHERE outcome <> 'paused' LIMIT 1) AS outcome";
