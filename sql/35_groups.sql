@@ -5,23 +5,25 @@ RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_su
 COMMENT ON FUNCTION queen.subscribe(text, text, text, interval) IS
 'Creates a consumer group, and its log queue as a first push would. "start" is "earliest", "latest", or a timestamp in the past, with a WARNING if retention has deleted messages since then. An existing group keeps its position and expiry. Waits up to queen.flush_timeout for a transaction that is creating the same group (QN002).
 
-With "expires" (1 minute to 10 years), the group is unsubscribed after being idle for that long. A later pop recreates it at the earliest message, so let each worker subscribe when it starts.';
+With "expires" (1 minute to 10 years), the group is unsubscribed after being idle for that long. So let each consumer subscribe when it starts.';
 
 CREATE FUNCTION queen.unsubscribe(queue text, consumer_group text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_unsubscribe';
 COMMENT ON FUNCTION queen.unsubscribe(text, text) IS
 'Deletes a consumer group with its positions and leases, or returns false if there is none. With queen.optional(NULL) as the queue, it does so in all queues of the tenant.';
 
-CREATE FUNCTION queen.seek(queue text, consumer_group text, msg_offset bigint, partition text DEFAULT queen.optional(NULL::text))
+CREATE FUNCTION queen.seek(queue text, consumer_group text, msg_offset bigint, partition text DEFAULT queen.optional(NULL::text),
+	allow_gap boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek';
-COMMENT ON FUNCTION queen.seek(text, text, bigint, text) IS
-'Makes msg_offset a group''s next message, and returns the number of partitions. An offset outside the retained messages means the nearer end. Without "partition", it moves the group in every partition, and warns if that skips messages. A negative offset raises 22023. Attempts are reset, and retry delays and leases end.
+COMMENT ON FUNCTION queen.seek(text, text, bigint, text, boolean) IS
+'Makes msg_offset a group''s next message, and returns the number of partitions. An offset after the last message means the end. Offset 0 without "partition" moves the group in every partition; any other needs one, and none may be negative (22023). Attempts are reset, and retry delays and leases end.
 
-It warns if retention has deleted part of the replay. Waits for a transaction that retries dead letters of the queue.';
+If retention has deleted part of the replay, it raises 55000; with allow_gap, the replay begins at the oldest retained message. Waits for a transaction that retries dead letters of the queue.';
 
-CREATE FUNCTION queen.seek_to_time(queue text, consumer_group text, at timestamptz, partition text DEFAULT queen.optional(NULL::text))
+CREATE FUNCTION queen.seek_to_time(queue text, consumer_group text, at timestamptz, partition text DEFAULT queen.optional(NULL::text),
+	allow_gap boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek_to_time';
-COMMENT ON FUNCTION queen.seek_to_time(text, text, timestamptz, text) IS
+COMMENT ON FUNCTION queen.seek_to_time(text, text, timestamptz, text, boolean) IS
 'Like queen.seek, but moves to the first messages pushed at or after the given time, or else to the end. Messages of one commit have the same time.';
 
 CREATE FUNCTION queen.seek_to_end(queue text, consumer_group text, partition text DEFAULT queen.optional(NULL::text))

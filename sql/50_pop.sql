@@ -5,7 +5,7 @@ CREATE FUNCTION queen.pop(queue text, consumer_group text DEFAULT 'default', max
 	auto_ack boolean DEFAULT false, wait interval DEFAULT '0', ack uuid[] DEFAULT NULL)
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_pop';
 COMMENT ON FUNCTION queen.pop(text, text, integer, text, integer, interval, boolean, interval, uuid[]) IS
-'Leases up to max_messages (at most 100000) messages of a log queue, or fewer under its limits. Do not use LIMIT instead: queen.ack also completes the rows that it hides. The messages come from "partition", or from up to max_partitions (at most 1000) unlocked ones, so by default from only one. An unknown queue or partition returns no rows. A new consumer_group is created at the earliest message, even if you roll back.
+'Leases up to max_messages (at most 100000) messages of a log queue, or fewer under its limits. The messages come from "partition", or from up to max_partitions (at most 1000) unlocked ones, so by default from only one. An unknown queue or partition returns no rows. A log''s first consumer_group is created at the earliest message, even if you roll back. Any other needs queen.subscribe (42704).
 
 - lease_time (1 s to 12 h) overrides the queue''s option.
 - auto_ack completes the messages at commit, without a lease, and excludes lease_time.

@@ -26,9 +26,8 @@ ALTER TABLE queen.handlers ENABLE ALWAYS TRIGGER loaded, ENABLE ALWAYS TRIGGER l
 CREATE FUNCTION queen.declare_handler(queue text, handler regprocedure, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_declare_handler';
 COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
-'Makes the server call a function for a queue''s messages, and returns whether the handler changed. It replaces the previous handler of the queue or group, with all its options, and creates a missing queue or group. Without consumer_group, a new queue is a work queue, and an existing log uses the group "default". An unsuitable function raises 42P13. The options are:
+'Makes the server call a function for a queue''s messages, and returns whether the handler changed. It replaces the previous handler of the queue or group, with all its options, and creates a missing queue or group. Without consumer_group, a new queue is a work queue, and an existing log uses the group "default", which is created only if it has no other (42704). An unsuitable function raises 42P13. The options are:
 
-- "retries": "unlimited", the default for a log, makes a partition wait at a failing message. "standard", which jobs always have, gives up after days. They are stored with the queue or group, whose own options prevail.
 - "workers": the most concurrent calls, by default 1. Partitions stay in order, but jobs may overtake each other.
 - max_messages: the largest array, by default 100 and at most 10,000.
 - "timeout": the time limit of a call, at most queen.max_handler_timeout. It defaults to the queue''s time_limit, then the role''s statement_timeout or transaction_timeout, then 5 minutes.

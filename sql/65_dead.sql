@@ -34,10 +34,10 @@ CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT queen.optional(N
 	matching jsonpath DEFAULT queen.optional(NULL::jsonpath), vars jsonb DEFAULT NULL,
 	since timestamptz DEFAULT queen.optional(NULL::timestamptz), before timestamptz DEFAULT queen.optional(NULL::timestamptz),
 	max_rows integer DEFAULT queen.optional(NULL::integer), to_group_only boolean DEFAULT true, delay interval DEFAULT queen.optional(NULL::interval),
-	dead_ids bigint[] DEFAULT queen.optional(NULL::bigint[]))
+	dead_ids bigint[] DEFAULT queen.optional(NULL::bigint[]), out_of_order boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_dead';
-COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval, bigint[]) IS
-'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job, at once or after "delay" (up to a year). Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed. If that breaks their order, a WARNING names the replay that restores it.';
+COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval, bigint[], boolean) IS
+'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job, at once or after "delay" (up to a year). Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed. If one would arrive after newer events, the call raises 55000 and names the replay that keeps the order, unless out_of_order is true.';
 
 CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT queen.optional(NULL::text), error text DEFAULT queen.optional(NULL::text),
 	consumer_group text DEFAULT queen.optional(NULL::text),

@@ -110,9 +110,9 @@ check_order(DeadOrder *order, RetryingGroup *group, const char *partition, int64
 } // namespace
 
 void
-dead_order_open(DeadOrder *order, const QueueRow *queue, const DeadScan *scan)
+dead_order_open(DeadOrder *order, const QueueRow *queue, const DeadScan *scan, bool may_break)
 {
-	*order = {.log = {*queue}, .scan = scan};
+	*order = {.log = {*queue}, .scan = scan, .may_break = may_break};
 	order->groups.reserve(8);
 	segment_table_open(&order->log.segments);
 	era_open_to_read(&order->log.cursors, &cursor_table);
@@ -135,7 +135,8 @@ dead_order_needs_copy(DeadOrder *order, const char *group_name, const char *part
 	if (place.offset > completed_offset(order, &group->row, row.partition_id, &ends) &&
 		log_read_place(&order->log.segments, row.partition_id, place, nullptr, &message))
 		return false;
-	check_order(order, group, partition, row.partition_id, &ends, place);
+	if (!order->may_break)
+		check_order(order, group, partition, row.partition_id, &ends, place);
 	return true;
 }
 
@@ -158,11 +159,15 @@ dead_order_close(DeadOrder *order)
 			appendStringInfo(&calls, " SELECT queen.seek(%s, %s, %lld, partition => %s);", queue,
 							 quote_literal_cstr(group.row.name), (long long) group.offset,
 							 quote_literal_cstr(group.partition));
-	ereport(WARNING, (errmsg("retried events of queue \"%s\" arrive after newer ones", order->log.queue.name),
-					  errdetail("A consumer that keeps the latest state will overwrite it with an older one."),
-					  calls.len > 0
-						  ? errhint("To deliver them in order, followed again by the newer ones, replay:%s", calls.data)
-						  : errhint("A replay cannot restore the order, since the log no longer has these events.")));
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("retried events of queue \"%s\" would arrive after newer ones", order->log.queue.name),
+			 errdetail("A consumer that keeps the latest state would overwrite it with an older one."),
+			 calls.len > 0 ? errhint("To deliver them in order, followed again by the newer ones, replay:%s"
+									 " If their order does not matter, pass out_of_order => true.",
+									 calls.data)
+						   : errhint("A replay cannot restore the order, since the log no longer has these events."
+									 " If it does not matter, pass out_of_order => true.")));
 }
 
 } // namespace queen

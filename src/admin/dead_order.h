@@ -31,17 +31,18 @@ struct DeadOrder
 {
 	CursorMoves log;	  /* only read */
 	const DeadScan *scan; /* its snapshot still sees the letters of the call */
+	bool may_break;
 	PartitionTable partitions;
 	LocalArray<RetryingGroup> groups;
 	bool is_broken;
 };
 
-void dead_order_open(DeadOrder *order, const QueueRow *queue, const DeadScan *scan);
+void dead_order_open(DeadOrder *order, const QueueRow *queue, const DeadScan *scan, bool may_break);
 
 /* Returns false if a replay is about to give the group this message anyway. Pass the letters in the order of their places. */
 bool dead_order_needs_copy(DeadOrder *order, const char *group, const char *partition, LogPlace place);
 
-/* Warns if a copy comes after newer events. */
+/* Raises 55000 if a copy would come after newer events, unless the order may break. */
 void dead_order_close(DeadOrder *order);
 
 } // namespace queen

@@ -223,9 +223,9 @@ declaration_overruled(const QueueRow *row)
 	Jsonb *overruled = DatumGetJsonbP(jsonb_parse("{}"));
 
 	jsonb_each_member(DatumGetJsonbP(queue_options_jsonb(row)), [&](const char *name, JsonbValue *value) {
-		/* the other end of an admin's range goes with it, unless it is only the library's */
-		const bool is_default = queue_extra(row, library_extra) != nullptr && !queue_option_is_set(row, name) &&
-								jsonb_member(queue_extra(row, declared_extra), name) == nullptr;
+		/* the other end of an admin's range goes with it, unless it is only a default */
+		const bool is_default =
+			!queue_option_is_set(row, name) && jsonb_member(queue_extra(row, declared_extra), name) == nullptr;
 
 		if (is_overruled(row, name) && !is_default)
 			overruled = jsonb_with(overruled, name, json_of(value));
@@ -243,37 +243,18 @@ declaration_set_defaults(QueueRow *row, Jsonb *defaults)
 	return changed;
 }
 
-bool
+void
 declaration_store_defaults(Name queue, QueueRow row, Jsonb *defaults)
 {
 	QueueTable queues;
 
 	if (defaults == nullptr || !declaration_set_defaults(&row, defaults))
-		return false;
+		return;
 	queue_table_open(&queues, RowExclusiveLock);
 	if (queue_lock(&queues, setting_tenant(), queue, &row) && row.kind == QueueKind::work &&
 		declaration_set_defaults(&row, defaults))
 		queue_write_options(&queues, &row);
 	queue_table_close(&queues);
-	return true;
-}
-
-bool
-declaration_store_group_defaults(QueueRow row, const GroupRow *group, Jsonb *defaults)
-{
-	if (defaults == nullptr || !group_set_defaults(group, defaults))
-		return false;
-
-	const JsonbValue *wanted = jsonb_member(library_defaults_print(defaults), "max_deliveries");
-
-	queue_options_add_defaults(&row, defaults);
-	if (wanted != nullptr && wanted->type == jbvString && row.options.max_deliveries != unlimited_deliveries)
-		ereport(WARNING, (errcode(ERRCODE_WARNING),
-						  errmsg("consumer group \"%s\" of queue \"%s\" gives up on a message after %d deliveries",
-								 group->name, row.name, row.options.max_deliveries),
-						  errdetail("The queue's option \"max_deliveries\" prevails over a group's unlimited retries."),
-						  errhint("Set that option to null or to \"unlimited\".")));
-	return true;
 }
 
 const char *

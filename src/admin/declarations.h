@@ -4,21 +4,10 @@
 #ifndef QUEEN_ADMIN_DECLARATIONS_H
 #define QUEEN_ADMIN_DECLARATIONS_H
 
-#include "log/catalog/groups.h"
 #include "queue/queues.h"
 
 namespace queen
 {
-
-/* A job's last attempt comes after about nine days. In a log the whole partition waits, so the delays stay short. */
-inline constexpr const char *standard_defaults = R"({
-	"work": {"max_delivery_attempts": 25, "retry_delay_base": 2, "retry_delay_max": 86400, "retry_jitter": 20},
-	"log": {"max_deliveries": 1000, "retry_delay_base": 1, "retry_delay_max": 300, "retry_jitter": 20}})";
-
-/* The same, but a log's partition waits until its message succeeds or is skipped. */
-inline constexpr const char *unlimited_defaults = R"({
-	"work": {"max_delivery_attempts": 25, "retry_delay_base": 2, "retry_delay_max": 86400, "retry_jitter": 20},
-	"log": {"max_deliveries": "unlimited", "retry_delay_base": 1, "retry_delay_max": 300, "retry_jitter": 20}})";
 
 /* Note in a new queue's row that it belongs to this role. */
 void declaration_begin(QueueRow *row, Oid role);
@@ -42,10 +31,7 @@ Jsonb *declaration_overruled(const QueueRow *row);
 bool declaration_set_defaults(QueueRow *row, Jsonb *defaults);
 
 /* The same for the stored row, whose lock it awaits only if they are new. defaults may be null. */
-bool declaration_store_defaults(Name queue, QueueRow row, Jsonb *defaults);
-
-/* The same for a group of a log. Warns if new defaults ask for unlimited deliveries, but the queue's option prevails. */
-bool declaration_store_group_defaults(QueueRow row, const GroupRow *group, Jsonb *defaults);
+void declaration_store_defaults(Name queue, QueueRow row, Jsonb *defaults);
 
 /* Who has set an option: "admin", "application", or null for neither. */
 const char *declaration_source(const QueueRow *row, const char *name);

@@ -5,7 +5,6 @@
  */
 #include <algorithm>
 
-#include "admin/declarations.h"
 #include "handlers/target.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
@@ -57,29 +56,12 @@ check_defaults_option(NullableDatum option)
 						 "The option is no longer needed. Leave it out.");
 }
 
-/* Both choices are the same for jobs. */
-const char *
-chosen_retries(const HandlerRow *row, NullableDatum option)
+/* Programs of 1.4 pass this option, too. The queue's options decide. */
+void
+check_retries_option(const HandlerRow *row, NullableDatum option)
 {
-	if (json_option_choice(option, "retries", {"standard", "unlimited"}, 1) == 0)
-		return standard_defaults;
-	if (!option.isnull && !row->is_of_log())
-		raise_bad_option("unlimited retries are only for a log", "Name a consumer group, or choose \"standard\".");
-	return unlimited_defaults;
-}
-
-/* Store them as a library's worker would. Returns whether they are new. A missing queue gets them from the handler's first round. */
-bool
-set_retries(const HandlerRow *row, const HandlerTarget *target, const char *retries)
-{
-	if (!target->has_queue)
-		return false;
-
-	JsonbValue *of_kind = jsonb_member(DatumGetJsonbP(jsonb_parse(retries)), row->is_of_log() ? "log" : "work");
-	Jsonb *defaults = library_defaults_parse(target->queue.kind, JsonbValueToJsonb(of_kind));
-
-	return row->is_of_log() ? declaration_store_group_defaults(target->queue, &target->group, defaults)
-							: declaration_store_defaults(name_from_cstring(row->queue), target->queue, defaults);
+	if (json_option_choice(option, "retries", {"queue", "standard", "unlimited"}) == 2 && !row->is_of_log())
+		raise_bad_option("unlimited retries are only for a log", "Name a consumer group, or leave the option out.");
 }
 
 void
@@ -108,7 +90,7 @@ set_options(HandlerRow *row, const HandlerSignature *signature, const NullableDa
 						errhint("You must be able to SET ROLE to it.")));
 }
 
-/* As in queen.pop, a log's group need not be named. */
+/* As in queen.pop, a log's only group need not be named. */
 const char *
 group_argument(FunctionCallInfo fcinfo, int argno, Name queue, bool suggests_log)
 {
@@ -171,19 +153,22 @@ is_same(const HandlerRow &a, const HandlerRow &b)
 		   a.workers == b.workers && a.max_messages == b.max_messages && a.timeout == b.timeout;
 }
 
-/* A declaration that was meant to replace another may have left out its group. */
+/* A new handler without a group may have been meant to replace another, and would handle each message a second time. */
 void
-warn_of_second_group(const HandlerRow &row, Name queue)
+check_omitted_group(const HandlerRow &row, Name name)
 {
-	for (const HandlerRow &other : handlers_read(&row.tenant, &queue))
+	QueueRow queue;
+
+	if (!row.is_of_log() || !queue_find(&row.tenant, name, &queue))
+		return;
+	group_check_is_first(&queue, name_from_cstring(row.group));
+	for (const HandlerRow &other : handlers_read(&row.tenant, &name))
 		if (is_own_handler(other) && strcmp(handler_function_text(&other), handler_function_text(&row)) == 0)
-		{
-			ereport(WARNING, (errcode(ERRCODE_WARNING),
-							  errmsg("function %s also handles group \"%s\" of queue \"%s\"",
-									 handler_function_text(&row), other.group, row.queue),
-							  errdetail("It gets each message once for each group.")));
-			return;
-		}
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("function %s already handles group \"%s\" of queue \"%s\"", handler_function_text(&row),
+							other.group, row.queue),
+					 errhint("Pass that consumer_group to replace its handler, or 'default' to add a second one.")));
 }
 
 } // namespace
@@ -218,22 +203,18 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 		raise_bad_option(psprintf("consumer group %s looks like options", row.group),
 						 "Write options => '{...}'. If the group does have this name, pass '{}' as the options.");
 	set_options(&row, signature, options);
+	check_retries_option(&row, options[option_retries]);
 	raise_if_obstacle(handler_check_rights(&row, &target));
 
-	const char *retries = chosen_retries(&row, options[option_retries]);
-	/* like queen.drop_queue, lock an existing queue or group before its handlers */
-	bool has_new_retries = handler_resolve(&row, &target).message == nullptr && set_retries(&row, &target, retries);
 	const bool exists = handler_find(&row.tenant, queue, name_from_cstring(row.group), &before, true);
 
+	if (!exists && PG_ARGISNULL(2))
+		check_omitted_group(row, queue);
 	create_source(&row, options[option_start]);
 	raise_if_obstacle(handler_resolve(&row, &target));
-	has_new_retries = has_new_retries || set_retries(&row, &target, retries);
 	if (!exists)
-	{
-		warn_of_second_group(row, queue);
 		random_bytes(&row.id, sizeof(row.id));
-	}
-	else if (is_same(row, before) && !has_new_retries)
+	else if (is_same(row, before))
 		PG_RETURN_BOOL(false);
 	else
 	{

@@ -37,6 +37,7 @@ struct Redrive
 	int64 most;
 	bool to_group_only;
 	int64 delay; /* of jobs */
+	bool out_of_order;
 	DeadScan scan;
 	int64 left; /* jobs that have lost a need */
 };
@@ -321,7 +322,7 @@ keep_needed(const Redrive *redrive, const QueueRow *queue, Letter *letters, int 
 	DeadOrder order;
 	int needed = 0;
 
-	dead_order_open(&order, queue, &redrive->scan);
+	dead_order_open(&order, queue, &redrive->scan, redrive->out_of_order);
 	for (const Letter &letter : std::span(letters, (Size) count))
 		if (letter.group == nullptr ||
 			dead_order_needs_copy(&order, letter.group, letter.partition, {letter.msg_offset, letter.message_id}))
@@ -398,7 +399,7 @@ send_again(Redrive *redrive)
 
 QUEEN_FUNCTION(queen_retry_dead)
 
-/* queen.retry_dead(the arguments of a selection, max_rows, to_group_only, delay, dead_ids) returns bigint */
+/* queen.retry_dead(the arguments of a selection, max_rows, to_group_only, delay, dead_ids, out_of_order) returns bigint */
 Datum
 queen_retry_dead(PG_FUNCTION_ARGS)
 {
@@ -408,7 +409,8 @@ queen_retry_dead(PG_FUNCTION_ARGS)
 
 	Redrive redrive = {dead_selection_arguments(fcinfo, arg_after_selection + 3, true),
 					   limit_argument(fcinfo, arg_after_selection), PG_GETARG_BOOL(arg_after_selection + 1),
-					   postponement_argument(fcinfo, arg_after_selection + 2)};
+					   postponement_argument(fcinfo, arg_after_selection + 2),
+					   has_argument(fcinfo, arg_after_selection + 4) && PG_GETARG_BOOL(arg_after_selection + 4)};
 	const int64 count = send_again(&redrive);
 
 	if (count + redrive.left == 0)

@@ -37,9 +37,6 @@ struct Seek
 	TimestampTz at;
 	CursorMoves moves;
 	bool moved_forward;
-	bool counts_skipped;
-	int64 skipped; /* messages */
-	int64 skipped_partitions;
 };
 
 int64
@@ -58,19 +55,6 @@ lock_against_retention(const Seek *seek, const PartitionRow *partition)
 {
 	if (!partition_seek_lock(partition->partition_id))
 		raise_partition_locked(partition->name, seek->moves.queue.name);
-}
-
-void
-count_skipped(Seek *seek, int64 partition_id, int64 from, int64 to)
-{
-	seek->moved_forward |= to > from;
-	if (seek->counts_skipped && to > from)
-	{
-		const int64 skipped = log_count_messages(&seek->moves.segments, partition_id, from + 1, to);
-
-		seek->skipped += skipped;
-		seek->skipped_partitions += skipped > 0;
-	}
 }
 
 /* Begin a replay at the target, unless one stands there. One that went on after a gap would pass over that gap's copies. */
@@ -112,7 +96,7 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 	Assert(holds_seek_lock(partition_id));
 	cursor_moves_store(&seek->moves, partition_id, &cursor, is_new);
 	partition_seek_unlock(partition_id);
-	count_skipped(seek, partition_id, from, cursor.committed);
+	seek->moved_forward |= cursor.committed > from;
 }
 
 /*
@@ -155,7 +139,7 @@ move_cursor_as_seen(Seek *seek, const PartitionRow *partition, const PageEnds *e
 	cursor_moves_store(moves, partition_id, &cursor, is_new);
 	if (moves_back)
 		partition_seek_unlock(partition_id);
-	count_skipped(seek, partition_id, from, target);
+	seek->moved_forward |= target > from;
 	return true;
 }
 
@@ -193,20 +177,7 @@ move_all_cursors(Seek *seek, Snapshot snapshot)
 	return count;
 }
 
-void
-warn_of_skipped(const Seek *seek)
-{
-	ereport(WARNING, (errmsg_plural("seek without a partition skipped %lld message",
-									"seek without a partition skipped %lld messages", (unsigned long) seek->skipped,
-									(long long) seek->skipped),
-					  errdetail_plural("Consumer group \"%s\" of queue \"%s\" moved forward in %lld partition.",
-									   "Consumer group \"%s\" of queue \"%s\" moved forward in %lld partitions.",
-									   (unsigned long) seek->skipped_partitions, seek->moves.group.name,
-									   seek->moves.queue.name, (long long) seek->skipped_partitions),
-					  errhint("Each partition has its own offsets. To skip a single message, use queen.skip().")));
-}
-
-/* Read the arguments queue, consumer_group and partition, and move the cursors. */
+/* Read the arguments queue, consumer_group, partition and allow_gap, and move the cursors. */
 Datum
 run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 {
@@ -217,10 +188,14 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 	int64 count = 1;
 
 	cursor_moves_open(&seek->moves, fcinfo, hint_for_seek);
+	/* a time and the end mean the same in all partitions, but an offset was meant for one */
+	if (!pinned && seek->offset != 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("msg_offset %lld needs a partition", (long long) seek->offset),
+						errdetail("Each partition has its own offsets."),
+						errhint("Pass the partition, or move all of them with queen.seek_to_time().")));
 	/* a copy that appeared after the replay had found its end would be delivered, too */
 	lock_wait(replay_lock_tag(queue->queue_id), RowExclusiveLock);
-	/* a time and the end mean the same in all partitions, but an offset was probably meant for one */
-	seek->counts_skipped = !pinned && seek->to == SeekTo::offset;
 	snapshot = register_latest_snapshot();
 	if (pinned)
 	{
@@ -239,13 +214,12 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 		count = move_all_cursors(seek, snapshot);
 	UnregisterSnapshot(snapshot);
 	cursor_moves_close(&seek->moves);
+	/* after the moves, since retention may have deleted more until then */
+	if (seek->to != SeekTo::end && !(has_argument(fcinfo, partition_argno + 1) && PG_GETARG_BOOL(partition_argno + 1)))
+		refuse_gap(queue, partition_id, seek->to == SeekTo::time ? seek->at : DT_NOBEGIN, seek->offset);
 	if (seek->moved_forward)
 		audit_queue(psprintf("moved consumer group %s past messages of", audit_quote(seek->moves.group.name)),
 					name_from_cstring(queue->name));
-	if (seek->skipped > 0)
-		warn_of_skipped(seek);
-	if (seek->to != SeekTo::end)
-		warn_of_deleted(queue, partition_id, seek->to == SeekTo::time ? seek->at : DT_NOBEGIN, seek->offset);
 	return Int64GetDatum(count);
 }
 
@@ -255,7 +229,7 @@ QUEEN_FUNCTION(queen_seek)
 QUEEN_FUNCTION(queen_seek_to_time)
 QUEEN_FUNCTION(queen_seek_to_end)
 
-/* queen.seek(queue, consumer_group, msg_offset bigint, partition) returns bigint */
+/* queen.seek(queue, consumer_group, msg_offset bigint, partition, allow_gap) returns bigint */
 Datum
 queen_seek(PG_FUNCTION_ARGS)
 {
@@ -273,7 +247,7 @@ queen_seek(PG_FUNCTION_ARGS)
 	return run(fcinfo, 3, &seek);
 }
 
-/* queen.seek_to_time(queue, consumer_group, at timestamptz, partition) returns bigint */
+/* queen.seek_to_time(queue, consumer_group, at timestamptz, partition, allow_gap) returns bigint */
 Datum
 queen_seek_to_time(PG_FUNCTION_ARGS)
 {

@@ -44,9 +44,22 @@ deleted_until(const QueueRow *queue, int64 partition_id, int64 offset)
 }
 
 void
-warn_of_deleted(const QueueRow *queue, int64 partition_id, TimestampTz since, int64 offset)
+refuse_gap(const QueueRow *queue, int64 partition_id, TimestampTz since, int64 offset)
 {
 	const TimestampTz until = deleted_until(queue, partition_id, offset);
+
+	if (until != DT_NOBEGIN && until >= since)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("replay of queue \"%s\" would be incomplete", queue->name),
+				 errdetail("Retention has deleted messages that were pushed up to %s.", timestamptz_to_str(until)),
+				 errhint("Seek to a later time or offset. To replay what is left, pass allow_gap => true.")));
+}
+
+void
+warn_of_deleted(const QueueRow *queue, TimestampTz since)
+{
+	const TimestampTz until = deleted_until(queue, 0, 0);
 
 	if (until != DT_NOBEGIN && until >= since)
 		ereport(WARNING,

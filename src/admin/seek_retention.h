@@ -9,8 +9,11 @@
 namespace queen
 {
 
-/* Warn if messages since that time and offset are gone, in one partition or, if that is 0, in any. */
-void warn_of_deleted(const QueueRow *queue, int64 partition_id, TimestampTz since, int64 offset = 0);
+/* Raise 55000 if messages since that time and offset are gone, in one partition or, if that is 0, in any. */
+void refuse_gap(const QueueRow *queue, int64 partition_id, TimestampTz since, int64 offset);
+
+/* For a new group: warn if messages since its start are gone. */
+void warn_of_deleted(const QueueRow *queue, TimestampTz since);
 
 } // namespace queen
 

@@ -147,7 +147,7 @@ queen_subscribe(PG_FUNCTION_ARGS)
 	else if (start.latest)
 		seed_at_end(&queue, &group);
 	else if (start.has_time)
-		warn_of_deleted(&queue, 0, start.at);
+		warn_of_deleted(&queue, start.at);
 	PG_RETURN_VOID();
 }
 

@@ -46,11 +46,10 @@ read_defaults(Jsonb *given, Jsonb **defaults)
 	const char *name = given != nullptr ? JsonbToCString(nullptr, &given->root, 0) : "";
 	NullableDatum fields[lengthof(kinds)];
 
-	if (strcmp(name, "\"standard\"") == 0)
-		given = DatumGetJsonbP(jsonb_parse(standard_defaults));
-	else if (strcmp(name, "\"unlimited\"") == 0)
-		given = DatumGetJsonbP(jsonb_parse(unlimited_defaults));
-	json_object_read(given, "defaults other than \"standard\" or \"unlimited\"", kinds, fields);
+	/* workers of 1.4 send these, which are the server's defaults */
+	if (strcmp(name, "\"standard\"") == 0 || strcmp(name, "\"unlimited\"") == 0)
+		return;
+	json_object_read(given, "defaults", kinds, fields);
 	for (const QueueKind kind : {QueueKind::log, QueueKind::work})
 		if (Jsonb *of_kind = json_field_jsonb(fields[(int) kind]))
 			defaults[(int) kind] = library_defaults_parse(kind, of_kind);
@@ -139,50 +138,39 @@ set_up_group(const Declaration *declaration, const Source *source, const QueueRo
 	if (!declaration->on_node && !group_find(row->queue_id, source->group, &group))
 		subscribe(declaration, source);
 	if (defaults != nullptr && group_find(row->queue_id, source->group, &group))
-		(void) declaration_store_group_defaults(*row, &group, defaults);
+		(void) group_set_defaults(&group, defaults);
 }
 
-/* The queue as it would be with nothing but these options and the library's defaults. */
-QueueRow
-queue_with(const Source *source, QueueKind kind, Jsonb *options)
+/* The options of a queue that has nothing but these. */
+QueueOptions
+options_alone(QueueKind kind, Jsonb *options)
 {
-	Jsonb *defaults = source->defaults[(int) kind];
 	QueueRow alone = {.kind = kind};
 
 	memset(alone.nulls, true, sizeof(alone.nulls));
-	queue_set_extra(&alone, library_extra, defaults != nullptr ? JsonbToCString(nullptr, &defaults->root, 0) : "{}");
 	queue_options_merge(&alone, options);
-	return alone;
+	return alone.options;
 }
 
-/* One end of the range of delays may lie beyond the other end that a declaration is checked against. Then both are declared. */
+/* One end of the range of delays may lie beyond the other end that an earlier release has declared. Then it moves both. */
 Jsonb *
-with_whole_range(const Source *source, const QueueRow *row, Jsonb *options)
+with_whole_range(const QueueRow *row, Jsonb *options)
 {
 	const bool has_base = jsonb_member(options, "retry_delay_base") != nullptr;
-
-	if (has_base == (jsonb_member(options, "retry_delay_max") != nullptr))
-		return options;
-
 	const char *other = has_base ? "retry_delay_max" : "retry_delay_base";
+	JsonbValue *end = jsonb_member(options, has_base ? "retry_delay_base" : "retry_delay_max");
 	Jsonb *declared = queue_extra(row, declared_extra);
-	const QueueRow given = queue_with(source, row->kind, options);
-	const auto lies_beyond = [&](const QueueOptions &range) {
-		return has_base ? given.options.retry_delay_base > range.retry_delay_max
-						: given.options.retry_delay_max < range.retry_delay_base;
-	};
-	const auto with_value_of = [&](const char *name) {
-		return jsonb_with(options, other, json_of(jsonb_member(DatumGetJsonbP(queue_options_jsonb(&given)), name)));
-	};
 
-	if (jsonb_member(declared, other) != nullptr)
-		return lies_beyond(queue_with(source, row->kind, declared).options)
-				   ? with_value_of(has_base ? "retry_delay_base" : "retry_delay_max")
-				   : options;
-	/* a work queue's own library defaults give way by themselves */
-	if (row->kind == QueueKind::work && source->defaults[(int) QueueKind::work] != nullptr)
+	if (end == nullptr || end->type == jbvNull || jsonb_member(options, other) != nullptr ||
+		jsonb_member(declared, other) == nullptr)
 		return options;
-	return lies_beyond(QueueOptions()) ? with_value_of(other) : options;
+
+	const QueueOptions given = options_alone(row->kind, options);
+	const QueueOptions range = options_alone(row->kind, declared);
+	const bool lies_beyond =
+		has_base ? given.retry_delay_base > range.retry_delay_max : given.retry_delay_max < range.retry_delay_base;
+
+	return lies_beyond ? jsonb_with(options, other, json_of(end)) : options;
 }
 
 /* A repeat only fills gaps, as after the queue was dropped. */
@@ -197,7 +185,7 @@ declare_options(const Source *source, const QueueRow *row)
 			options = jsonb_without(options, name);
 	});
 	if (JB_ROOT_COUNT(options) > 0)
-		declare_queue(source, row->kind, with_whole_range(source, row, options));
+		declare_queue(source, row->kind, with_whole_range(row, options));
 }
 
 void
@@ -208,7 +196,7 @@ declare_source(FunctionCallInfo fcinfo, Declaration *declaration, const Source *
 	const bool is_served = declaration_try(declaration, {source->queue}, [&] {
 		exists = find_or_create(fcinfo, declaration, source, &row);
 		if (exists && row.kind == QueueKind::work)
-			(void) declaration_store_defaults(source->queue, row, source->defaults[(int) QueueKind::work]);
+			declaration_store_defaults(source->queue, row, source->defaults[(int) QueueKind::work]);
 		else if (exists && source->group.size > 0)
 			set_up_group(declaration, source, &row);
 	});

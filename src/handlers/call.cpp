@@ -144,6 +144,8 @@ handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems item
 	Assert(GetAuthenticatedUserId() == target->role && (target->signature->is_array || items.size() == 1));
 	(void) set_config_option("search_path", row->search_path, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
 							 false);
+	/* an earlier call may have chosen the seed */
+	(void) DirectFunctionCall1(setseed, Float8GetDatum(pg_prng_double(&pg_global_prng_state)));
 
 	const Datum result = evaluate_watched(row, target, items, watch);
 

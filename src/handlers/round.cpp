@@ -15,7 +15,6 @@
 #include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
 #include "server/calls/errors.h"
-#include "server/calls/sql_call.h"
 #include "server/clock.h"
 #include "server/processes/handler_slots.h"
 #include "server/processes/loading.h"
@@ -136,26 +135,6 @@ is_still_current(HandlerRun *run)
 	return true;
 }
 
-/*
- * A queue or group lacks a handler's retries if it is newer than the declaration, or that was made by a version before
- * 2.0. Store them as a worker would. This does not wait: after a failure, the next round tries again.
- */
-void
-store_missing_retries(const HandlerRow *row, HandlerTarget *target)
-{
-	if ((row->is_of_log() ? target->group.library_defaults : queue_extra(&target->queue, library_extra)) != nullptr)
-		return;
-	(void) try_without_waiting([&] {
-		(void) sql_call(
-			"SELECT queen.worker_declare(NULL, pg_catalog.jsonb_build_object('defaults', 'unlimited', 'sources',"
-			" ARRAY[pg_catalog.jsonb_build_object('queue', $1, 'group', $2)]))",
-			{{TEXTOID, CStringGetTextDatum(row->queue)},
-			 {TEXTOID, row->is_of_log() ? CStringGetTextDatum(row->group) : 0}});
-	});
-	CommandCounterIncrement();
-	target->has_queue = queue_find(&row->tenant, name_from_cstring(row->queue), &target->queue);
-}
-
 /* Returns false if the handler may not run. */
 bool
 take(Round *round)
@@ -170,8 +149,6 @@ take(Round *round)
 	round->leased_at = monotonic_now();
 	if (checks_tenant)
 		run->tenant_checked_at = round->leased_at;
-	if (round->target.has_queue)
-		store_missing_retries(row, &round->target);
 	if (!round->target.has_queue || round->target.is_paused)
 		return true;
 	round->timeout = timeout_of(run, &round->target.queue);
@@ -314,7 +291,8 @@ void
 fail(Round *round, BatchItems item, ErrorData *error)
 {
 	const HandlerRow *row = &round->run->row;
-	const bool is_final = step_watch_is_final(&round->watch, error);
+	/* nobody has decided that the partition may go on */
+	const bool is_final = step_watch_is_final(&round->watch, error) && !row->is_of_log();
 
 	report(round, item, is_final ? DeliveryEnd::fail : DeliveryEnd::retry, handler_error_text(error));
 	round->run->failed++;

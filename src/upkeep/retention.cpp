@@ -10,6 +10,7 @@
 
 #include "hotlist/xact_notes.h"
 #include "log/catalog/groups.h"
+#include "log/segments/cursors.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/segment_rows.h"
 #include "log/segments/segment_times.h"
@@ -20,6 +21,7 @@
 #include "server/transactions/locks.h"
 #include "upkeep/dropped.h"
 #include "upkeep/group_limits.h"
+#include "upkeep/losses.h"
 
 namespace queen
 {
@@ -55,6 +57,15 @@ struct Trim
 	}
 };
 
+/* What a step deletes before a group has completed it. */
+struct Unread
+{
+	int64 messages;
+	int64 partition_id; /* that the next two are of */
+	bool has_cursor;
+	int64 committed;
+};
+
 struct TrimStep
 {
 	const QueueRow *queue;
@@ -66,6 +77,8 @@ struct TrimStep
 	Relation starts;
 	Relation starts_index;
 	bool has_changed;
+	Unread *unread; /* for each group; null if losses are not counted */
+	EraHandle cursors;
 };
 
 /* ---- locks ---- */
@@ -303,6 +316,30 @@ date_newest(TrimStep *step, Trim *trim)
 	return is_undated;
 }
 
+/* Count the segment's messages that each group has yet to complete. */
+void
+count_unread(const TrimStep *step, int64 partition_id, int64 base, const SegmentAge &segment, Snapshot snapshot)
+{
+	for (Size i = 0; i < step->groups.size(); i++)
+	{
+		const GroupRow &group = step->groups[i];
+		Unread *unread = &step->unread[i];
+
+		if (unread->partition_id != partition_id)
+		{
+			IndexScan scan;
+
+			index_scan_open(&scan, step->cursors.state, step->cursors.state_index, snapshot);
+			unread->partition_id = partition_id;
+			unread->has_cursor = index_scan_first(&scan, {partition_id, group.group_id}, BackwardScanDirection);
+			unread->committed = unread->has_cursor ? cursor_committed(scan.slot) : -1;
+			index_scan_close(&scan);
+		}
+		if (unread->has_cursor || segment.pushed_by >= group.start_at)
+			unread->messages += Max(segment.end - Max(unread->committed, base - 1), 0);
+	}
+}
+
 /*
  * Delete the leading segments that are due, and advance trim->start. Returns false if there were none.
  *
@@ -335,6 +372,8 @@ delete_leading(const TrimStep *step, Trim *trim, KeyMerge *rows, Snapshot snapsh
 		}
 		if (!budget->allows_row())
 			break;
+		if (step->unread != nullptr && segment.pushed_by < step->rules->old)
+			count_unread(step, trim->id(), slot_int8(slot, segment_col_base_offset), segment, snapshot);
 		delete_row_seen(step->segments.table, &slot->tts_tid, snapshot);
 		budget->deleted++;
 		start->offset = segment.end + 1;
@@ -380,6 +419,9 @@ delete_due(TrimStep *step)
 		step->has_changed = true;
 	}
 	table_writer_close(&starts);
+	for (Size i = 0; step->unread != nullptr && i < step->groups.size(); i++)
+		if (step->unread[i].messages > 0)
+			loss_add(step->queue, &step->groups[i], step->unread[i].messages);
 	PopActiveSnapshot();
 	UnregisterSnapshot(snapshot);
 	CommandCounterIncrement();
@@ -461,7 +503,16 @@ retention_step(const QueueRow *queue, const RetentionRules *rules, std::span<Ret
 
 	step.groups = {groups, (Size) group_count};
 	step.trims = {trims, Min(visits.size(), (Size) max_cursors / (step.groups.size() + 1) + 1)};
+	if (rules->old != DT_NOBEGIN && group_count > 0 && log_counts_losses(queue))
+	{
+		step.unread = (Unread *) palloc0(step.groups.size() * sizeof(Unread));
+		/* tables are locked before partitions */
+		era_open_to_read(&step.cursors, &cursor_table);
+		table_close(open_table(Table::dismissals, RowExclusiveLock), NoLock);
+	}
 	run_phases(&step);
+	if (step.unread != nullptr)
+		era_close(&step.cursors);
 	index_close(step.starts_index, NoLock);
 	table_close(step.starts, NoLock);
 	index_close(step.segments.index, NoLock);

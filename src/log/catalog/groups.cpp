@@ -6,12 +6,15 @@
  */
 #include "log/catalog/groups.h"
 
+#include <algorithm>
+
 #include "limits/rate_rows.h"
 #include "log/catalog/group_activity.h"
 #include "queue/event_counts.h"
 #include "queue/find_or_create.h"
 #include "queue/queues.h"
 #include "queue/quotas.h"
+#include "server/calls/json.h"
 #include "server/memory/containers.h"
 #include "server/processes/agenda.h"
 #include "server/settings.h"
@@ -59,6 +62,20 @@ with_groups(By by, LOCKMODE mode, Use use)
 	return result;
 }
 
+/* Workers and handlers of 1.3 and 1.4 stored these for every group, and dumps bring them back. Nobody chose that limit. */
+bool
+is_former_standard(Jsonb *defaults)
+{
+	const auto has = [&](const char *name, int64 value) {
+		const JsonbValue *member = jsonb_member(defaults, name);
+
+		return member != nullptr && member->type == jbvNumeric &&
+			   DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(member->val.numeric))) == value;
+	};
+
+	return has("max_deliveries", 1000) && has("retry_delay_max", 5 * USECS_PER_MINUTE) && has("retry_jitter", 20);
+}
+
 void
 row_from_slot(TupleTableSlot *slot, GroupRow *row)
 {
@@ -77,6 +94,8 @@ row_from_slot(TupleTableSlot *slot, GroupRow *row)
 	row->active_at = DatumGetTimestampTz(values[col_active_at]);
 	row->expires = nulls[col_expires] ? 0 : DatumGetInt64(values[col_expires]);
 	row->library_defaults = nulls[col_library_defaults] ? nullptr : DatumGetJsonbPCopy(values[col_library_defaults]);
+	if (is_former_standard(row->library_defaults))
+		row->library_defaults = nullptr;
 	row->own = row_is_own(slot);
 }
 
@@ -467,9 +486,24 @@ raise_unknown_group(const char *queue, Name name)
 {
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
 					errmsg("queue \"%s\" has no consumer group \"%s\"", queue, name_to_cstring(name)),
-					errhint("Create it with queen.subscribe() or a first queen.pop(). "
-							"queen.list_groups() shows the existing ones.")));
+					errhint("Create it with queen.subscribe(). queen.list_groups() shows the existing ones.")));
 	pg_unreachable();
+}
+
+void
+group_check_is_first(const QueueRow *queue, Name name)
+{
+	int count;
+	const GroupRow *groups = group_list(queue->queue_id, nullptr, &count);
+	const char *wanted = name_to_cstring(name);
+
+	/* another transaction may just have created this one */
+	if (count > 0 &&
+		std::none_of(groups, groups + count, [&](const GroupRow &row) { return strcmp(row.name, wanted) == 0; }))
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
+						errmsg("queue \"%s\" has no consumer group \"%s\"", queue->name, wanted),
+						errdetail("The queue has other groups, and a new one would get all its messages again."),
+						errhint("Pass the consumer_group that you mean, or create this one with queen.subscribe().")));
 }
 
 void

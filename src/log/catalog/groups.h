@@ -12,6 +12,8 @@
 namespace queen
 {
 
+struct QueueRow;
+
 struct GroupRow
 {
 	int64 group_id;
@@ -89,6 +91,9 @@ void group_renew_all(int64 queue_id);
 
 /* 42704: the queue has no such group. */
 [[noreturn]] void raise_unknown_group(const char *queue, Name name);
+
+/* Before a missing group is created by the way: raise 42704 if the log has others, since its name is probably a slip. */
+void group_check_is_first(const QueueRow *queue, Name name);
 
 /* Raise 53400 if a new group would exceed queen.max_groups. */
 void group_check_quota(int64 queue_id);

@@ -37,6 +37,7 @@ find_group(const Consumer *consumer, const QueueRow *queue, GroupRow *group)
 	if (found == GroupFind::absent && consumer->takes)
 	{
 		node_check_may_create(consumer->queue, &consumer->group);
+		group_check_is_first(queue, consumer->group);
 		group_check_quota(queue->queue_id);
 		if (!queue->own)
 			group_create_in_worker(queue, consumer->group);

@@ -21,7 +21,7 @@ struct Consumer
 	Name queue;
 	Name group;
 	const Name *partition;	 /* the only one, or null */
-	bool takes;				 /* it pops: a missing group is subscribed, and a work queue is an error */
+	bool takes;				 /* it pops: a log's first group is subscribed, and a work queue is an error */
 	const char *kind_hint;	 /* of that error */
 	const pg_uuid_t *tenant; /* null: the session's */
 };

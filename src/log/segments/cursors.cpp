@@ -237,9 +237,15 @@ cursor_crash_backoff(const Cursor *cursor, int64 head, const QueueOptions *optio
 	if (options->max_deliveries != unlimited_deliveries || !cursor->leased || crashes < 2)
 		return 0;
 
-	/* a handler's crash may be that of the whole server, so the rest is left to queen.retry_blocked or queen.skip */
-	const bool gives_up = crashes >= 5 && is_handler_key(cursor->tag.worker);
-	const TimestampTz until = cursor->lease_until + (gives_up ? 12 * USECS_PER_HOUR : retry_delay_of(options, crashes));
+	constexpr int64 longest = 12 * USECS_PER_HOUR;
+	int64 delay = retry_delay_of(options, crashes);
+
+	/* each crash may cost other messages their attempts, and that of a handler may be the whole server's */
+	if (crashes >= 5)
+		delay = is_handler_key(cursor->tag.worker) ? longest
+												   : Max(delay, Min(USECS_PER_SEC << Min(crashes - 1, 16), longest));
+
+	const TimestampTz until = cursor->lease_until + delay;
 
 	return until > GetCurrentTimestamp() ? until : 0;
 }
