@@ -7,9 +7,8 @@
 #include "erase/erase_lock.h"
 #include "jobs/steering.h"
 #include "log/push/push_message.h"
-#include "message/headers.h"
+#include "message/entrance.h"
 #include "message/job_type.h"
-#include "message/printable.h"
 #include "server/calls/json.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -38,6 +37,7 @@ enum Argument : int
 /* The state of a call. */
 struct Run
 {
+	Entrance entrance;
 	int64 delay;
 	WorkMessage correction; /* members that are 0 stay as they are */
 	JobReader reader;
@@ -95,14 +95,19 @@ corrected(const Run *run, const Job *job)
 	message.headers = correction->headers != nullptr ? headers_replace(headers, correction->headers) : headers;
 	if (correction->content != 0)
 		message.headers = retyped(job, &message);
-	/* the original producer does not answer for what somebody else has written */
-	if (correction->content != 0 || correction->headers != nullptr)
-		message.headers = headers_with_producer(message.headers, run->target.queue.options.record_producer);
 	if (message.content == 0)
 		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("job has no message"),
 						errhint("Pass a message, or remove the job with queen.cancel_job().")));
-	message_check_printable(stored_value(message.content, value_form(message.raw, message.is_text)),
-							stored_value(message.headers));
+
+	/* the original producer does not answer for what somebody else has written */
+	const bool is_changed = correction->content != 0 || correction->headers != nullptr;
+
+	message.headers = job_admit(run->entrance, {message.content,
+												value_form(message.raw, message.is_text),
+												message.headers,
+												{},
+												is_changed ? JobOrigin::sent : JobOrigin::stored,
+												job->dedup_hash != core::Uuid{}});
 	return message;
 }
 
@@ -114,7 +119,10 @@ insert_message(Run *run, const Job *job, int64 ttl)
 
 	message.ttl = ttl;
 	message.postponed_by = run->delay;
-	(job->place == JobPlace::dead ? job_move_from_dead : job_move_from_timer)(&run->target, message);
+	if (job->place == JobPlace::dead)
+		job_move_from_dead(&run->target, message, true);
+	else
+		job_move_from_timer(&run->target, message);
 	message_table_flush(&run->target.messages);
 }
 
@@ -326,6 +334,7 @@ run_job(Run *run, Job *job)
 	{
 		put_open(&run->target, reader->tenant, reader->name, !reader->has_queue && setting_auto_create);
 		run->has_target = true;
+		run->entrance.queue = &run->target.queue;
 		return Steered::moved;
 	}
 	if (job->place == JobPlace::timer)
@@ -343,11 +352,11 @@ queen_run_job(PG_FUNCTION_ARGS)
 {
 	guard_write("queen.run_job()");
 
-	const Name queue = queue_argument(fcinfo, Right::admin);
+	const Entrance entrance = entrance_of_call(fcinfo, Right::admin);
 	const core::Uuid id = message_id_argument(fcinfo, 1);
-	Run run = {postponement_argument(fcinfo, arg_delay), correction_arguments(fcinfo)};
+	Run run = {entrance, postponement_argument(fcinfo, arg_delay), correction_arguments(fcinfo)};
 
-	job_reader_open(&run.reader, queue, RowExclusiveLock);
+	job_reader_open(&run.reader, entrance.name, RowExclusiveLock);
 
 	const Steered verdict = job_steer(&run.reader, id, [&](Job *job) { return run_job(&run, job); });
 

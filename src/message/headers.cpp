@@ -6,8 +6,10 @@
 #include "message/headers.h"
 
 #include "message/job_type.h"
+#include "message/printable.h"
+#include "message/result_fields.h"
 #include "server/calls/json.h"
-#include "server/rights/rights.h"
+#include "server/memory/containers.h"
 #include "server/settings.h"
 
 namespace queen
@@ -16,24 +18,28 @@ namespace queen
 namespace
 {
 
-/* The server applies the header later, without anybody's rights. */
-bool
-may_write_results(const JsonbValue *writes)
+JsonbValue
+header_string(Name name)
 {
-	if (writes->type != jbvBinary || !JsonContainerIsArray(writes->val.binary.data))
-		return false;
-	for (uint32 i = 0; i < JsonContainerSize(writes->val.binary.data); i++)
-	{
-		const JsonbValue *write = getIthJsonbValueFromContainer(writes->val.binary.data, i);
-		JsonbValue queue;
+	JsonbValue value = {jbvString};
 
-		if (write->type != jbvBinary || !JsonContainerIsObject(write->val.binary.data) ||
-			getKeyJsonValueFromContainer(write->val.binary.data, "queue", strlen("queue"), &queue) == nullptr ||
-			queue.type != jbvString ||
-			!role_may_call(GetUserId(), "write_results", Right::producer, {queue.val.string.val, queue.val.string.len}))
-			return false;
-	}
-	return true;
+	value.val.string = {name.size, const_cast<char *>(name.data)};
+	return value;
+}
+
+/* Only the headers that are ours, or only the others. */
+Datum
+headers_of_one_side(Jsonb *headers, bool ours)
+{
+	LocalArray<Datum> others = {};
+
+	jsonb_each_member(headers, [&](const char *name, JsonbValue *) {
+		if ((strncmp(name, "queen_", strlen("queen_")) == 0) != ours)
+			others.append(CStringGetTextDatum(name));
+	});
+	return DirectFunctionCall2(
+		jsonb_delete_array, JsonbPGetDatum(headers),
+		PointerGetDatum(construct_array(others.items, others.count, TEXTOID, -1, false, TYPALIGN_INT)));
 }
 
 } // namespace
@@ -53,16 +59,45 @@ headers_argument(FunctionCallInfo fcinfo, int argno)
 }
 
 Jsonb *
+headers_build(Jsonb *given, const OwnHeaders &own, Oid producer)
+{
+	const bool is_traced =
+		own.is_traced && *setting_traceparent() != '\0' && jsonb_member(given, "traceparent") == nullptr;
+	JsonbPair pairs[6];
+	JsonbValue object = {jbvObject};
+	const auto add = [&](const char *name, JsonbValue value) {
+		pairs[object.val.object.nPairs++] = {header_string(name_from_cstring(name)), value};
+	};
+
+	/* in the order of jsonb: by length, then by bytes */
+	object.val.object = {0, pairs};
+	if (own.key.data != nullptr)
+		add(key_header, header_string(own.key));
+	if (own.type.data != nullptr)
+		add(type_header, header_string(own.type));
+	if (is_traced && *setting_tracestate() != '\0' && jsonb_member(given, "tracestate") == nullptr)
+		add("tracestate", header_string(name_from_cstring(setting_tracestate())));
+	if (is_traced)
+		add("traceparent", header_string(name_from_cstring(setting_traceparent())));
+	if (OidIsValid(producer))
+		add(producer_header, header_string(name_from_cstring(GetUserNameFromId(producer, false))));
+	/* or it would pass for a recorded one */
+	else if (jsonb_member(given, producer_header) != nullptr)
+		given = jsonb_without(given, producer_header);
+	if (own.max_attempts != 0)
+		add("queen_max_attempts", {jbvNumeric, {.numeric = int64_to_numeric(own.max_attempts)}});
+	if (object.val.object.nPairs == 0)
+		return given;
+
+	const Datum added = JsonbPGetDatum(JsonbValueToJsonb(&object));
+
+	return DatumGetJsonbP(given == nullptr ? added : DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(given), added));
+}
+
+Jsonb *
 headers_traced(Jsonb *headers)
 {
-	const char *traceparent = setting_traceparent();
-	const char *tracestate = setting_tracestate();
-
-	if (*traceparent == '\0' || jsonb_member(headers, "traceparent") != nullptr)
-		return headers;
-	if (*tracestate != '\0' && jsonb_member(headers, "tracestate") == nullptr)
-		headers = jsonb_with(headers, "tracestate", json_string(tracestate));
-	return jsonb_with(headers, "traceparent", json_string(traceparent));
+	return *setting_traceparent() != '\0' ? headers_build(headers, {.is_traced = true}, InvalidOid) : headers;
 }
 
 /*
@@ -73,33 +108,21 @@ Jsonb *
 headers_with_producer(Jsonb *headers, bool record_producer)
 {
 	if (const JsonbValue *writes = jsonb_member(headers, results_header);
-		writes != nullptr && !may_write_results(writes))
+		writes != nullptr && !results_header_is_allowed(writes, GetUserId()))
 		headers = jsonb_without(headers, results_header);
-	if (record_producer)
-		return jsonb_with(headers, producer_header, json_string(GetUserNameFromId(GetUserId(), false)));
-	/* or it would pass for a recorded one once the option is turned on */
-	if (jsonb_member(headers, producer_header) != nullptr)
-		return DatumGetJsonbP(
-			DirectFunctionCall2(jsonb_delete, JsonbPGetDatum(headers), CStringGetTextDatum(producer_header)));
-	return headers;
+	return headers_build(headers, {}, record_producer ? GetUserId() : InvalidOid);
 }
 
 Jsonb *
 headers_replace(Jsonb *before, Jsonb *given)
 {
-	const auto is_own = [](const char *name) { return strncmp(name, "queen_", strlen("queen_")) == 0; };
-	Jsonb *headers = given;
+	message_check_printable({}, stored_value(given));
 
-	jsonb_each_member(given, [&](const char *name, JsonbValue *) {
-		if (is_own(name))
-			headers = jsonb_without(headers, name);
-	});
+	Datum headers = headers_of_one_side(given, false);
+
 	if (before != nullptr)
-		jsonb_each_member(before, [&](const char *name, JsonbValue *value) {
-			if (is_own(name))
-				headers = jsonb_with(headers, name, json_of(value));
-		});
-	return headers_with_type(headers, type_in_headers(given));
+		headers = DirectFunctionCall2(jsonb_concat, headers, headers_of_one_side(before, true));
+	return headers_with_type(DatumGetJsonbP(headers), type_in_headers(given));
 }
 
 } // namespace queen

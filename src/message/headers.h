@@ -4,7 +4,7 @@
 #ifndef QUEEN_MESSAGE_HEADERS_H
 #define QUEEN_MESSAGE_HEADERS_H
 
-#include "server/pg.h"
+#include "server/calls/errors.h"
 
 namespace queen
 {
@@ -21,11 +21,21 @@ Jsonb *headers_argument(FunctionCallInfo fcinfo, int argno);
 /* Add queen.traceparent and queen.tracestate to the headers, which may be null, unless they have a traceparent. */
 Jsonb *headers_traced(Jsonb *headers);
 
+/* What a job's arguments add to its headers. Members that are 0 add nothing. */
+struct OwnHeaders
+{
+	Name key;
+	Name type;
+	int32 max_attempts;
+	bool is_traced; /* as by headers_traced */
+};
+
+/* The given headers, which may be null, with those. queen_producer names the role, or is removed if that is invalid. */
+Jsonb *headers_build(Jsonb *given, const OwnHeaders &own, Oid producer);
+
 /*
- * The headers, which may be null, without a queen_producer of the caller's, and with the current role as that if the
- * queue records it (false for a queue that does not exist). They also lose queen_results unless the role may write all
- * of those. Every function that takes a message from its caller must
- * call this, also for a timer or rule, and before it checks the size. What only moves a stored message must not.
+ * For a push, what job_admit does for a job: queen_producer names the current role if the queue records it, and is
+ * otherwise removed. So is queen_results, unless the role may write all of those. Call it before checking the size.
  */
 Jsonb *headers_with_producer(Jsonb *headers, bool record_producer);
 

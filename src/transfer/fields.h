@@ -5,7 +5,7 @@
 #define QUEEN_TRANSFER_FIELDS_H
 
 #include "transfer/lines.h"
-#include "workqueue/rows/job_notes.h"
+#include "workqueue/put/key_holder.h"
 
 namespace queen
 {
@@ -50,9 +50,9 @@ struct LineFields
 /* In the order of LineType. */
 extern const LineFields line_fields[(int) LineType::end + 1];
 
-inline constexpr JobNote job_notes[] = {JobNote::lost, JobNote::cancelled, JobNote::met, JobNote::wanted,
-										JobNote::replaced};
-inline constexpr const char *job_note_words[] = {"lost", "cancelled", "met", "wanted", "replaced"};
+inline constexpr JobNote job_notes[] = {JobNote::lost,	 JobNote::cancelled, JobNote::met,
+										JobNote::wanted, JobNote::replaced,	 note_passed};
+inline constexpr const char *job_note_words[] = {"lost", "cancelled", "met", "wanted", "replaced", "passed"};
 
 } // namespace queen
 

@@ -257,9 +257,31 @@ check_kind(const Import *in, const Line *line)
 }
 
 void
+admit_line(const Import *in, Line *line)
+{
+	JobDraft draft = {.origin = JobOrigin::imported};
+	int headers_column = -1;
+
+	for (const Field &field : line_fields[(int) line->type].fields)
+		if (field.kind == FieldKind::object && strcmp(field.name, "headers") == 0)
+			headers_column = field.column;
+		else if ((field.kind == FieldKind::message || field.kind == FieldKind::payload) && line->has(field.column))
+		{
+			draft.content = line->values[field.column];
+			draft.form = value_form(field.kind == FieldKind::payload, line->message_is_text);
+		}
+	if (headers_column < 0)
+		return;
+	draft.headers = line->jsonb(headers_column);
+	if (Jsonb *headers = job_admit(in->entrance, draft))
+		line->set(headers_column, JsonbPGetDatum(headers));
+}
+
+void
 import_line(Import *in, Line *line)
 {
 	check_kind(in, line);
+	admit_line(in, line);
 	switch (line->type)
 	{
 		case LineType::queue:
@@ -400,7 +422,8 @@ queen_import_queue(PG_FUNCTION_ARGS)
 	guard_write("queen.import_queue()");
 	disk_admit(Table::messages);
 
-	const ImportArguments arguments = {queue_argument(fcinfo, Right::admin), flag_argument(fcinfo, 2, "append"),
+	const Entrance entrance = entrance_of_call(fcinfo, Right::admin);
+	const ImportArguments arguments = {entrance.name, flag_argument(fcinfo, 2, "append"),
 									   flag_argument(fcinfo, 3, "new_ids")};
 
 	if (PG_ARGISNULL(1))
@@ -415,6 +438,8 @@ queen_import_queue(PG_FUNCTION_ARGS)
 	ImportState *state = in->state = current_import();
 	bool ended = false;
 
+	in->entrance = entrance;
+	in->entrance.queue = &in->queue;
 	in->context = AllocSetContextCreate(caller, "queen import call", ALLOCSET_DEFAULT_SIZES);
 	if (state->queue_id != 0)
 	{

@@ -10,6 +10,7 @@
 #include "server/memory/containers.h"
 #include "server/tables/era_table.h"
 #include "server/transactions/xact.h"
+#include "message/entrance.h"
 #include "transfer/lines.h"
 #include "workqueue/put/put.h"
 
@@ -86,6 +87,7 @@ struct Import
 	TableWriter segments;
 	EraHandle cursors;
 	PendingSegment segment;
+	Entrance entrance;
 	PutTarget jobs;
 	core::Uuid greatest_unwritten; /* of the ids of jobs that may still be in the table's batch; 0: none */
 	SnapshotData dirty;

@@ -298,18 +298,16 @@ check_version(std::span<const Member> members)
 void
 check_complete(const Line *line, std::span<const Field> fields)
 {
-	const Jsonb *headers = nullptr;
 	bool takes_content = false;
 	int contents = 0;
-	StoredValue content = {};
 
 	for (const Field &field : fields)
 	{
 		if (field.required && !line->has(field.column))
 			raise_bad_line(psprintf("field \"%s\" is missing", field.name));
 		if (field.kind == FieldKind::object && strcmp(field.name, "headers") == 0)
-			headers = line->jsonb(field.column);
-		else if (field.kind == FieldKind::json || field.kind == FieldKind::object)
+			continue;
+		if (field.kind == FieldKind::json || field.kind == FieldKind::object)
 			result_check_printable(PointerGetDatum(line->jsonb(field.column)));
 		else if (field.kind == FieldKind::text && line->has(field.column))
 			error_check_printable(line->values[field.column]);
@@ -317,13 +315,9 @@ check_complete(const Line *line, std::span<const Field> fields)
 			continue;
 		takes_content = true;
 		contents += line->has(field.column);
-		if (line->has(field.column))
-			content = stored_value(line->values[field.column],
-								   value_form(field.kind == FieldKind::payload, line->message_is_text));
 	}
 	if (takes_content && contents != 1)
 		raise_bad_line("exactly one of the fields \"message\" and \"payload\" is needed");
-	message_check_printable(content, stored_value(headers));
 }
 
 } // namespace

@@ -31,9 +31,9 @@ namespace
 {
 
 void
-add_job(PutTarget *target, DelayedWriter *delayed, PlannedJob *planned)
+add_job(PutTarget *target, const Entrance &entrance, DelayedWriter *delayed, PlannedJob *planned)
 {
-	NewJob job = job_of_object(&planned->value, target->now, true);
+	NewJob job = job_of_object(entrance, &planned->value, target->now, true);
 	WorkMessage *message = &job.message;
 	JobStep needs = step_new({target->queue.queue_id, planned->own_id}, needs_step, StepKind::needs);
 
@@ -53,11 +53,10 @@ add_job(PutTarget *target, DelayedWriter *delayed, PlannedJob *planned)
 		needs.deadline = message->deliver_at;
 	}
 	/* in a cluster, one node has all the keys of a queue */
-	if (key_of(message->headers).data != nullptr || job.dedup_key.data != nullptr)
+	if (key_of(message->headers).data != nullptr || job.unique.key.data != nullptr)
 		node_check_bucket(planned->queue, default_partition);
-	new_job_add(target, delayed, &job);
+	planned->is_dropped = !new_job_add(target, entrance, delayed, &job);
 	planned->is_duplicate = message->duplicate;
-	planned->is_dropped = message->id != planned->own_id;
 	planned->job = {target->queue.queue_id, message->id};
 	needs.total = planned->need_count;
 	if (needs.total > 0 && !planned->is_dropped)
@@ -65,19 +64,20 @@ add_job(PutTarget *target, DelayedWriter *delayed, PlannedJob *planned)
 }
 
 void
-add_to_queue(const FlowPlan &plan, std::span<PlannedJob *> jobs, MemoryContext per_job)
+add_to_queue(const FlowPlan &plan, Entrance entrance, std::span<PlannedJob *> jobs, MemoryContext per_job)
 {
 	DelayedWriter delayed = {CurrentMemoryContext};
 	PutTarget target;
 
-	put_open(&target, setting_tenant(), jobs[0]->queue, setting_auto_create);
+	put_open(&target, setting_tenant(), entrance.name, setting_auto_create);
+	entrance.queue = &target.queue;
 	for (PlannedJob *job : jobs)
 		job->order = put_next_order(&target);
 	std::ranges::sort(jobs, {}, [](const PlannedJob *job) { return std::tuple(name_view(job->dedup_key), job); });
 	for (PlannedJob *job : jobs)
 	{
 		CHECK_FOR_INTERRUPTS();
-		with_row_context(per_job, [&] { plan.for_job(*job, [&] { add_job(&target, &delayed, job); }); });
+		with_row_context(per_job, [&] { plan.for_job(*job, [&] { add_job(&target, entrance, &delayed, job); }); });
 	}
 	delayed_close(&delayed);
 	put_close(&target);
@@ -115,7 +115,7 @@ add_links(const FlowPlan &plan, const JobLink *of_parent, MemoryContext per_job)
 }
 
 void
-add_jobs(FunctionCallInfo fcinfo, const FlowPlan &plan, bool are_children, MemoryContext per_job)
+add_jobs(const FlowPlan &plan, MemoryContext per_job)
 {
 	LocalArray<PlannedJob *> sorted = {};
 
@@ -129,13 +129,7 @@ add_jobs(FunctionCallInfo fcinfo, const FlowPlan &plan, bool are_children, Memor
 		PlannedJob **end = std::find_if(
 			first, sorted.end(), [&](const PlannedJob *job) { return name_view(job->queue) != name_view(queue); });
 
-		if (!are_children)
-			check_queue_right(fcinfo, Right::producer, queue, nullptr);
-		else if (!OidIsValid(grantee_for("enqueue_flow", Right::producer, queue)))
-			ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-							errmsg("permission denied to add children to queue \"%s\"", name_to_cstring(queue)),
-							errhint("Give the worker's role the right of queen.grant_producer().")));
-		add_to_queue(plan, {first, end}, per_job);
+		add_to_queue(plan, entrance_of_role(GetUserId(), "enqueue_flow", queue), {first, end}, per_job);
 		first = end;
 	}
 }
@@ -164,7 +158,7 @@ leave_out_duplicates(const FlowPlan &plan)
 		{
 			if (!job.is_dropped || job.need_count == 0 || job.part->is_left_out)
 				continue;
-			if (const Original *original = originals.find(job.job.id);
+			if (const Original *original = job.job.id != job.own_id ? originals.find(job.job.id) : nullptr;
 				original == nullptr || (pass == 1 && original->part != job.part && !original->part->is_left_out))
 				found = job.part->is_left_out = true;
 		}
@@ -174,7 +168,7 @@ leave_out_duplicates(const FlowPlan &plan)
 
 /* Which keys are taken shows only when they are locked, and by then other jobs of their parts have been added. */
 void
-add_jobs_without_duplicates(FunctionCallInfo fcinfo, const FlowPlan &plan, MemoryContext per_job)
+add_jobs_without_duplicates(const FlowPlan &plan, MemoryContext per_job)
 {
 	flow_plan_find_parts(plan);
 	for (bool has_duplicates = true; has_duplicates;)
@@ -182,7 +176,7 @@ add_jobs_without_duplicates(FunctionCallInfo fcinfo, const FlowPlan &plan, Memor
 		has_duplicates = false;
 
 		ErrorData *error = try_in_subtransaction([&] {
-			add_jobs(fcinfo, plan, false, per_job);
+			add_jobs(plan, per_job);
 			has_duplicates = leave_out_duplicates(plan);
 			if (has_duplicates)
 				ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("the flow is a duplicate")));
@@ -210,9 +204,9 @@ add_flow(FunctionCallInfo fcinfo, const FlowPlan &plan, const JobLink *of_parent
 	for (PlannedJob &job : plan.jobs)
 		job.own_id = message_id_mint(ms);
 	if (drops_whole_flows && std::ranges::any_of(plan.jobs, has_key_and_needs))
-		add_jobs_without_duplicates(fcinfo, plan, per_job);
+		add_jobs_without_duplicates(plan, per_job);
 	else
-		add_jobs(fcinfo, plan, of_parent != nullptr, per_job);
+		add_jobs(plan, per_job);
 	add_links(plan, of_parent, per_job);
 	for (const PlannedJob &job : plan.jobs)
 		with_row_context(per_job, [&] {

@@ -8,6 +8,8 @@
  */
 #include "workqueue/put/dedup.h"
 
+#include <string_view>
+
 #include "message/dead_letters.h"
 #include "message/headers.h"
 #include "message/type_header.h"
@@ -18,6 +20,7 @@
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/cleaner.h"
 #include "workqueue/end/ending.h"
+#include "workqueue/end/history.h"
 #include "workqueue/put/key_holder.h"
 #include "workqueue/put/survivor.h"
 #include "workqueue/rows/keys.h"
@@ -44,7 +47,7 @@ key_of_existing(const core::Uuid &hash, const core::Uuid &id)
 bool
 is_in_window(const QueueOptions *options, const JobKey &key)
 {
-	return key.enqueued_at + options->dedup_window > GetCurrentTimestamp();
+	return !key.has_own_window() && key.enqueued_at + options->dedup_window > GetCurrentTimestamp();
 }
 
 /* Does a job in a delay start before its own expiry, or that of a duplicate that is merged into it? */
@@ -72,6 +75,8 @@ is_duplicate(const PutTarget *target, const KeyHolder *earlier, DuplicateJob act
 	const QueueOptions *options = &target->queue.options;
 	const Fate fate = earlier->fate;
 
+	if (earlier->key.is_in_own_window(target->now))
+		return true;
 	/* if this delivery fails, there will be no other */
 	if (fate == Fate::running && action != DuplicateJob::replace && earlier->row.expires_at <= target->now)
 		return false;
@@ -109,7 +114,7 @@ replace_earlier(PutTarget *target, KeyHolder *earlier, WorkMessage *message)
 		hold_running(target, earlier);
 		job_note_add(target->queue.log_id, earlier->key.id, JobNote::replaced);
 	}
-	else if (earlier->fate != Fate::done)
+	else if (earlier->fate < Fate::running)
 	{
 		message_delete(&target->messages, &earlier->row, target->queue.queue_id);
 		job_end(&target->messages, &target->queue, &earlier->row, JobEnd::replaced, earlier->row.attempts);
@@ -133,9 +138,10 @@ keep_earlier(PutTarget *target, KeyHolder *earlier, const WorkMessage *duplicate
 		hold_running(target, earlier);
 		survivor_merge_running(target, &earlier->row, duplicate);
 	}
-	else if (earlier->fate != Fate::done)
+	else if (earlier->fate < Fate::running)
 		survivor_merge_waiting(target, &earlier->row, duplicate);
-	if (may_be_running(earlier) && target->queue.options.dedup_until == DedupUntil::done)
+	if (may_be_running(earlier) && target->queue.options.dedup_until == DedupUntil::done &&
+		!earlier->key.is_in_own_window(target->now))
 		successor_remember(&target->queue, &earlier->row, duplicate);
 }
 
@@ -163,11 +169,22 @@ end_results_of_loser(const PutTarget *target, const core::Uuid &id, Datum header
 						CStringGetTextDatum("the job gave way to another with the same dedup_key"));
 }
 
+/* A call's window never shortens the queue's. */
+TimestampTz
+time_of_key(const PutTarget *target, int64 window)
+{
+	const QueueOptions *options = &target->queue.options;
+	const int64 of_queue = options->dedup_until == DedupUntil::window ? options->dedup_window : 0;
+
+	return target->now + (window != 0 ? Max(window, of_queue) + job_window_shift : 0);
+}
+
 /* Give its key to the message, unless it is a duplicate that does not replace. Returns whether it is such a one. */
 bool
-claim(PutTarget *target, DuplicateJob action, WorkMessage *message, int patience_ms = key_patience_unlimited)
+claim(PutTarget *target, const Uniqueness &unique, WorkMessage *message, int patience_ms = key_patience_unlimited)
 {
-	const JobKey key = {message->dedup_hash, message->id, target->now};
+	JobKey key = {message->dedup_hash, message->id, time_of_key(target, unique.window)};
+	const DuplicateJob action = unique.action;
 	KeyHolder earlier;
 
 	if (!key_holder_lock(target, key, patience_ms, &earlier))
@@ -176,6 +193,16 @@ claim(PutTarget *target, DuplicateJob action, WorkMessage *message, int patience
 
 	const bool refused = message->duplicate && action != DuplicateJob::replace;
 
+	/* a duplicate opens its window for the earlier job, but one that is open does not begin again */
+	const bool opens_window = refused && unique.window != 0 && !earlier.key.is_in_own_window(target->now);
+
+	if (opens_window)
+		earlier.key.enqueued_at = key.enqueued_at;
+	if (earlier.key.is_in_own_window(target->now))
+		key.enqueued_at = Max(key.enqueued_at, earlier.key.enqueued_at);
+	/* a cron rule's next run, which has no key by name, does not do the work of a dead one */
+	if (!refused && earlier.fate == Fate::lost && unique.key.data != nullptr)
+		job_note_add(target->queue.log_id, earlier.key.id, note_passed);
 	if (message->duplicate && action == DuplicateJob::drop)
 		end_results_of_loser(target, message->id, PointerGetDatum(message->headers), headers_of_holder(&earlier));
 	else if (message->duplicate && action == DuplicateJob::replace && earlier.fate != Fate::running)
@@ -188,8 +215,8 @@ claim(PutTarget *target, DuplicateJob action, WorkMessage *message, int patience
 		key_holder_leave(target, &earlier);
 	if (refused)
 		message->id = earlier.key.id;
-	else
-		key_holder_replace(target, &earlier, key);
+	if (!refused || opens_window)
+		key_holder_replace(target, &earlier, refused ? earlier.key : key);
 	key_holder_close(&earlier);
 	return refused;
 }
@@ -214,6 +241,69 @@ adopt_bare_key(PutTarget *target, Name dedup_key, DuplicateJob action, const Wor
 		key_holder_close(&holder);
 	}
 	CommandCounterIncrement();
+}
+
+/* Does the job exist in any table, without naming this role as its producer? */
+bool
+is_job_of_another(const core::Uuid &id, Oid role)
+{
+	constexpr struct
+	{
+		Table table;
+		AttrNumber id;
+		int headers;
+		bool is_unique;
+	} places[] = {{Table::messages, message_col_id + 1, message_col_headers, true},
+				  {Table::log_timers, timer_col_message_id + 1, timer_col_headers, false},
+				  {Table::dead_letters, dead_col_message_id + 1, dead_col_headers, false},
+				  {Table::finished_jobs, finished_col_message_id + 1, finished_col_headers, false}};
+	Snapshot snapshot = register_latest_snapshot();
+	const JsonbValue *producer = nullptr;
+	bool exists = false;
+
+	PushActiveSnapshot(snapshot);
+	for (Size i = 0; !exists && i < lengthof(places); i++)
+	{
+		IndexScan scan;
+
+		index_scan_open(&scan, places[i].table, {places[i].id}, AccessShareLock, snapshot, places[i].is_unique);
+		exists = index_scan_first(&scan, {&id});
+		if (exists && !slot_attisnull(scan.slot, places[i].headers + 1))
+			producer = jsonb_member(DatumGetJsonbPCopy(slot_datum(scan.slot, places[i].headers)), producer_header);
+		index_scan_close(&scan);
+	}
+	PopActiveSnapshot();
+	UnregisterSnapshot(snapshot);
+	return exists && (producer == nullptr || producer->type != jbvString ||
+					  std::string_view(producer->val.string.val, (Size) producer->val.string.len) !=
+						  GetUserNameFromId(role, false));
+}
+
+enum class Reclaim
+{
+	done,
+	taken,
+	busy,
+};
+
+Reclaim
+reclaim(PutTarget *target, const core::Uuid &hash, const core::Uuid &id)
+{
+	const JobKey key = key_of_existing(hash, id);
+	const int busy_keys = target->busy_keys;
+	KeyHolder holder;
+
+	if (hash == core::Uuid{} || !key_holder_lock(target, key, revival_patience, &holder))
+		return target->busy_keys > busy_keys ? Reclaim::busy : Reclaim::done;
+	key_holder_leave(target, &holder);
+
+	const bool is_taken = holder.key.id != id && is_duplicate(target, &holder, DuplicateJob::error, nullptr);
+
+	/* a new version even if it is the same, because the cleanup may have judged the old one already */
+	if (!is_taken)
+		key_holder_replace(target, &holder, holder.key.id == id ? holder.key : key);
+	key_holder_close(&holder);
+	return is_taken ? Reclaim::taken : Reclaim::done;
 }
 
 } // namespace
@@ -252,21 +342,29 @@ raise_dedup_key_locked(Name dedup_key, const char *queue)
 }
 
 bool
-work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message)
+work_dedup_claim(PutTarget *target, const Entrance &entrance, const Uniqueness &unique, WorkMessage *message)
 {
+	const Name dedup_key = unique.key;
+	const core::Uuid own_id = message->id;
 	bool refused = false;
 
 	message->dedup_hash = dedup_hash_of(dedup_key);
 	if (!within_flush_timeout([&] {
-			adopt_bare_key(target, dedup_key, action, message);
-			refused = claim(target, action, message);
+			adopt_bare_key(target, dedup_key, unique.action, message);
+			refused = claim(target, unique, message);
 		}))
 		raise_dedup_key_locked(dedup_key, target->queue.name);
-	if (refused && action == DuplicateJob::error)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("duplicate message in queue \"%s\"", target->queue.name),
-				 errdetail("Message %s has dedup_key \"%s\".", uuid_text(message->id), name_to_cstring(dedup_key)),
-				 errhint("Pass on_duplicate => 'drop' or 'replace' to avoid this error.")));
+	/* a producer can read any job whose id it knows */
+	if (refused && entrance_is_blind(entrance) && is_job_of_another(message->id, entrance.role))
+		message->id = own_id;
+	if (refused && unique.action == DuplicateJob::error)
+		ereport(
+			ERROR,
+			(errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("duplicate message in queue \"%s\"", target->queue.name),
+			 errdetail("%s has dedup_key \"%s\".",
+					   message->id != own_id ? psprintf("Message %s", uuid_text(message->id)) : "A job of another role",
+					   name_to_cstring(dedup_key)),
+			 errhint("Pass on_duplicate => 'drop' or 'replace' to avoid this error.")));
 	return !refused;
 }
 
@@ -279,7 +377,7 @@ work_dedup_try_claim(const pg_uuid_t *tenant, Name queue, WorkMessage message)
 		return KeyClaim::granted;
 	put_open(&target, tenant, queue, setting_auto_create);
 
-	const bool refused = claim(&target, DuplicateJob::drop, &message, 0);
+	const bool refused = claim(&target, {}, &message, 0);
 
 	if (refused)
 		successor_forget(message.id);
@@ -290,22 +388,25 @@ work_dedup_try_claim(const pg_uuid_t *tenant, Name queue, WorkMessage message)
 void
 work_dedup_reclaim(PutTarget *target, const core::Uuid &hash, const core::Uuid &id)
 {
-	const JobKey key = key_of_existing(hash, id);
-	const int busy_keys = target->busy_keys;
-	KeyHolder holder;
+	if (reclaim(target, hash, id) == Reclaim::busy && target->busy_keys == 1)
+		ereport(WARNING, (errmsg("a job of queue \"%s\" runs without its dedup_key", target->queue.name),
+						  errdetail("Another open transaction has used the same key.")));
+}
 
-	if (hash == core::Uuid{} || !key_holder_lock(target, key, revival_patience, &holder))
-	{
-		if (busy_keys == 0 && target->busy_keys > 0)
-			ereport(WARNING, (errmsg("a job of queue \"%s\" runs without its dedup_key", target->queue.name),
-							  errdetail("Another open transaction has used the same key.")));
-		return;
-	}
-	key_holder_leave(target, &holder);
-	/* a new version even if it is the same, because the cleanup may have judged the old one already */
-	if (holder.key.id == id || !is_duplicate(target, &holder, DuplicateJob::error, nullptr))
-		key_holder_replace(target, &holder, holder.key.id == id ? holder.key : key);
-	key_holder_close(&holder);
+void
+work_dedup_insist(PutTarget *target, const core::Uuid &hash, const core::Uuid &id)
+{
+	const Reclaim result = reclaim(target, hash, id);
+
+	if (result == Reclaim::busy)
+		ereport(ERROR,
+				(errcode(errcode_flush_timeout), errmsg("could not lock the dedup_key of dead job %s", uuid_text(id)),
+				 errdetail("Another open transaction has used the same key."), errhint("Retry the transaction.")));
+	if (result == Reclaim::taken || (hash != core::Uuid{} && job_note_exists(target->queue.log_id, id, note_passed)))
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("dead job %s has the same dedup_key as a newer job", uuid_text(id)),
+						errdetail("Its work may be done twice."),
+						errhint("Remove it with queen.delete_dead(), or pass out_of_order => true.")));
 }
 
 bool
@@ -341,7 +442,7 @@ work_dedup_continue(const QueueRow *queue, const core::Uuid &ended)
 	successor_forget(ended);
 	put_open(&target, &queue->tenant, name_from_cstring(queue->name), false);
 	/* we have held the key's row since the duplicate was dropped */
-	if (!claim(&target, DuplicateJob::drop, &message))
+	if (!claim(&target, {}, &message))
 		put_message(&target, &message);
 	put_close(&target);
 }
@@ -371,12 +472,16 @@ work_dedup_expire_step(BlockNumber *next)
 		for (JobNote note : {JobNote::cancelled, JobNote::replaced})
 			if (job_note_is_row(slot, note))
 				return noted_job_end(&queue, key.id, note);
+		if (const TimestampTz now = GetCurrentTimestamp();
+			key.has_own_window() && !has_outlived(now, key.enqueued_at - job_window_shift - now, now))
+			return false;
 
 		/* a note stays for both, in case dedup_until is changed */
 		const bool by_window = queue.options.dedup_until == DedupUntil::window;
 		const bool is_note = job_note_is_row(slot);
 
-		if ((by_window || is_note) && !has_outlived(key.enqueued_at, queue.options.dedup_window, GetCurrentTimestamp()))
+		if ((by_window || is_note) && !key.has_own_window() &&
+			!has_outlived(key.enqueued_at, queue.options.dedup_window, GetCurrentTimestamp()))
 			return false;
 
 		/* also after its window, since signals find the job by it */
@@ -385,11 +490,8 @@ work_dedup_expire_step(BlockNumber *next)
 		if (index_count_rows(timers.table, timers.by_key, {name.tenant, name.queue, name.key}) > 0 ||
 			index_count_rows(messages.table, messages.by_id, {&key.id}) > 0)
 			return false;
-		if (is_note || !index_scan_first(&letters, {&key.id}))
-			return true;
-		/* a dead job with steps can get signals, and only this row knows the key of a job from before version 1.3 */
-		return (dead_flow(letters.slot) & flow_has_steps) == 0 &&
-			   (by_window || dead_dedup_hash(letters.slot) != core::Uuid{});
+		/* a dead job keeps its key's row and its notes, so that retry_dead can tell whether a newer job has had the key */
+		return !index_scan_first(&letters, {&key.id}) || (is_note && dead_dedup_hash(letters.slot) == core::Uuid{});
 	};
 
 	more = sweep_step(Table::job_keys, next, is_expired, blocks);

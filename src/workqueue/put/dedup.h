@@ -4,6 +4,7 @@
 #ifndef QUEEN_WORKQUEUE_PUT_DEDUP_H
 #define QUEEN_WORKQUEUE_PUT_DEDUP_H
 
+#include "message/entrance.h"
 #include "workqueue/put/put.h"
 
 namespace queen
@@ -14,6 +15,14 @@ enum class DuplicateJob
 	drop,
 	replace,
 	error,
+};
+
+/* What a call says about duplicates of a job. */
+struct Uniqueness
+{
+	Name key; /* its data is null if there is none */
+	DuplicateJob action;
+	int64 window; /* 0: none */
 };
 
 struct JobKey;
@@ -31,9 +40,10 @@ core::Uuid dedup_hash_of(Name dedup_key);
 
 /*
  * Give a dedup_key to a message that the caller then adds. For a duplicate that is dropped, returns false and sets
- * message->id to the earlier message's. Waits up to queen.flush_timeout for another producer of the key (QN002).
+ * message->id to the earlier message's, unless that would let the role read a job of another. Waits up to
+ * queen.flush_timeout for another producer of the key (QN002).
  */
-bool work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
+bool work_dedup_claim(PutTarget *target, const Entrance &entrance, const Uniqueness &unique, WorkMessage *message);
 
 enum class KeyClaim
 {
@@ -47,6 +57,9 @@ KeyClaim work_dedup_try_claim(const pg_uuid_t *tenant, Name queue, WorkMessage m
 
 /* Give a key, unless it is nil or taken, back to a job that returns. A target waits for producers for a second in all. */
 void work_dedup_reclaim(PutTarget *target, const core::Uuid &hash, const core::Uuid &id);
+
+/* The same for a dead job that must not run beside or after a newer one with its key. 55000, QN002. */
+void work_dedup_insist(PutTarget *target, const core::Uuid &hash, const core::Uuid &id);
 
 /* Has a job's dedup_key passed to another job that is yet to run? Locks the key, and the caller must bound that wait. */
 bool work_dedup_has_passed(const QueueRow *queue, Name dedup_key, const core::Uuid &from);

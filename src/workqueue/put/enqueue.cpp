@@ -8,20 +8,16 @@
 
 #include "message/arguments.h"
 #include "message/arrays.h"
-#include "message/headers.h"
 #include "message/job_type.h"
 #include "message/json_text.h"
-#include "message/printable.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
 #include "server/rights/guards.h"
-#include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/disk_reserve.h"
 #include "server/tables/index_writer.h"
 #include "workqueue/put/new_job.h"
-#include "workqueue/rows/keys.h"
 
 namespace queen
 {
@@ -29,7 +25,7 @@ namespace queen
 namespace
 {
 
-/* The arguments of enqueue and enqueue_bytes. The fields of a job of enqueue_many are read into the same places. */
+/* The arguments of enqueue. Those of enqueue_bytes, and the fields of enqueue_many, are read into the same places. */
 enum JobArgument : int
 {
 	arg_message = 1,
@@ -41,20 +37,21 @@ enum JobArgument : int
 	arg_key,
 	arg_dedup_key,
 	arg_on_duplicate,
-	arg_max_attempts,
-	arg_payload,
 	arg_type,
+	arg_max_attempts,
+	arg_dedup_window,
+	arg_payload,
 	job_args,
 	flow_job_args = job_args + 4,
 };
 
 constexpr JsonField job_fields[flow_job_args - arg_message] = {
-	{"message", JSONBOID},	   {"priority", TEXTOID},  {"ttl", INTERVALOID},
-	{"headers", JSONBOID},	   {"delay", INTERVALOID}, {"deliver_at", TIMESTAMPTZOID},
-	{"key", TEXTOID},		   {"dedup_key", TEXTOID}, {"on_duplicate", TEXTOID},
-	{"max_attempts", INT4OID}, {"payload", BYTEAOID},  {"type", TEXTOID},
-	{"queue", JSONBOID},	   {"name", JSONBOID},	   {"needs", JSONBOID},
-	{"on_failure", JSONBOID}};
+	{"message", JSONBOID}, {"priority", TEXTOID},	  {"ttl", INTERVALOID},
+	{"headers", JSONBOID}, {"delay", INTERVALOID},	  {"deliver_at", TIMESTAMPTZOID},
+	{"key", TEXTOID},	   {"dedup_key", TEXTOID},	  {"on_duplicate", TEXTOID},
+	{"type", TEXTOID},	   {"max_attempts", INT4OID}, {"dedup_window", INTERVALOID},
+	{"payload", BYTEAOID}, {"queue", JSONBOID},		  {"name", JSONBOID},
+	{"needs", JSONBOID},   {"on_failure", JSONBOID}};
 
 /* An element of a batch. Its value and names point into the arguments, or to copies that last as long. */
 struct Element
@@ -75,14 +72,30 @@ is_zero(const Interval *interval)
 }
 
 void
-set_content(WorkMessage *message, Datum content, bool raw)
+admit(const Entrance &entrance, NewJob *job)
 {
-	const varlena *plain = PG_DETOAST_DATUM(content);
+	WorkMessage *message = &job->message;
 
-	message_check_printable(stored_value(PointerGetDatum(plain), value_form(raw, message->is_text)),
-							stored_value(message->headers));
-	message->raw = raw;
-	message->content = PointerGetDatum(plain);
+	message->headers =
+		job_admit(entrance, {message->content, value_form(message->raw, message->is_text), message->headers, job->own,
+							 JobOrigin::sent, job->unique.key.data != nullptr});
+}
+
+/* The three arguments, of which older catalogs lack some. */
+OwnHeaders
+own_headers_arguments(FunctionCallInfo fcinfo, int key_argno, int type_argno, int max_attempts_argno)
+{
+	return {has_argument(fcinfo, key_argno) ? name_argument(fcinfo, key_argno, "key") : Name{},
+			has_argument(fcinfo, type_argno) ? type_argument(fcinfo->args[type_argno]) : Name{},
+			max_attempts_argument(fcinfo, max_attempts_argno), true};
+}
+
+int64
+dedup_window_argument(FunctionCallInfo fcinfo, int argno)
+{
+	if (!has_argument(fcinfo, argno))
+		return 0;
+	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "dedup_window", 0, max_dedup_window);
 }
 
 /* A delay counts from now, or from the clock if that is 0. */
@@ -99,7 +112,7 @@ set_start(WorkMessage *message, FunctionCallInfo fcinfo, int deliver_at_argno, i
 	message->scheduled = !PG_ARGISNULL(deliver_at_argno) || !is_zero(PG_GETARG_INTERVAL_P(delay_argno));
 }
 
-/* A job without its id. */
+/* A job without its id, and not yet admitted. */
 NewJob
 job_arguments(FunctionCallInfo fcinfo, bool raw, TimestampTz now)
 {
@@ -110,16 +123,15 @@ job_arguments(FunctionCallInfo fcinfo, bool raw, TimestampTz now)
 		raise_null_argument(raw ? "payload" : "message");
 	message->priority = priority_argument(fcinfo, arg_priority);
 	message->ttl = ttl_argument(fcinfo, arg_ttl);
-	message->headers =
-		headers_with_key_argument(headers_traced(headers_argument(fcinfo, arg_headers)), fcinfo, arg_key);
-	message->headers = headers_with_max_attempts(message->headers, max_attempts_argument(fcinfo, arg_max_attempts));
-	if (has_argument(fcinfo, arg_type))
-		message->headers = headers_with_type(message->headers, type_argument(fcinfo->args[arg_type]));
-	set_content(message, PG_GETARG_DATUM(arg_message), raw);
+	message->headers = headers_argument(fcinfo, arg_headers);
+	message->content = PointerGetDatum(PG_GETARG_VARLENA_P(arg_message));
+	message->raw = raw;
+	job.own = own_headers_arguments(fcinfo, arg_key, arg_type, arg_max_attempts);
 	set_start(message, fcinfo, arg_deliver_at, arg_delay, now);
-	job.action = duplicate_job_argument(fcinfo, arg_on_duplicate);
+	job.unique.action = duplicate_job_argument(fcinfo, arg_on_duplicate);
 	if (has_argument(fcinfo, arg_dedup_key))
-		job.dedup_key = name_argument(fcinfo, arg_dedup_key, "dedup_key");
+		job.unique.key = name_argument(fcinfo, arg_dedup_key, "dedup_key");
+	job.unique.window = dedup_window_argument(fcinfo, arg_dedup_window);
 	return job;
 }
 
@@ -136,17 +148,6 @@ has_field(const JsonbValue *job, std::string_view name, jbvType type, JsonbValue
 	return is_object(job) &&
 		   getKeyJsonValueFromContainer(job->val.binary.data, name.data(), (int) name.size(), field) != nullptr &&
 		   field->type == type;
-}
-
-/* The last change of the headers, once the queue is known. */
-void
-record_producer(WorkMessage *message, bool wanted)
-{
-	const Jsonb *before = message->headers;
-
-	message->headers = headers_with_producer(message->headers, wanted);
-	if (message->headers != before)
-		set_content(message, message->content, message->raw);
 }
 
 void
@@ -169,22 +170,24 @@ enqueue_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	guard_write(function);
 	disk_admit(Table::messages);
 
-	const Name queue = queue_argument(fcinfo, Right::producer);
+	Entrance entrance = entrance_of_call(fcinfo);
 	NewJob job = job_arguments(fcinfo, raw, 0);
 
 	job.message.id = message_id_mint(message_id_time());
-	if (job.message.deliver_at != 0 && job.dedup_key.data == nullptr)
+	entrance.queue = &target.queue;
+	if (job.message.deliver_at != 0 && job.unique.key.data == nullptr)
 	{
 		/* without queen.auto_create, a timer's queue need not exist until it is due */
-		const bool exists = work_queue_declare(queue, hint_for_enqueue, &target.queue);
-
-		record_producer(&job.message, exists && target.queue.options.record_producer);
-		add_timer(&delayed, queue, &job.message);
+		if (!work_queue_declare(entrance.name, hint_for_enqueue, &target.queue))
+			entrance.queue = nullptr;
+		admit(entrance, &job);
+		add_timer(&delayed, entrance.name, &job.message);
 	}
 	else
 	{
-		put_open(&target, setting_tenant(), queue, setting_auto_create);
-		new_job_add(&target, &delayed, &job);
+		put_open(&target, setting_tenant(), entrance.name, setting_auto_create);
+		admit(entrance, &job);
+		(void) new_job_add(&target, entrance, &delayed, &job);
 		put_close(&target);
 	}
 	delayed_close(&delayed);
@@ -204,11 +207,11 @@ sort_index_entries(TableWriter *writer)
 
 /*
  * Enqueue the elements of an array. read(element) and report(element) are called in their order, and in between
- * job_of(element, now) in that of their dedup keys: these are locked in byte order, which single calls can follow too.
+ * job_of(entrance, element, now) in that of their dedup keys: these are locked in byte order, which single calls can follow too.
  */
 template <typename Read, typename JobOf, typename Report>
 void
-enqueue_all(Name queue, uint32 count, bool has_dedup_keys, Read read, JobOf job_of, Report report)
+enqueue_all(Entrance entrance, uint32 count, bool has_dedup_keys, Read read, JobOf job_of, Report report)
 {
 	const uint64 ms = message_id_time(); /* read the clock once for the batch */
 	const uint32 piece = has_dedup_keys ? Max(count, 1U) : 1;
@@ -217,7 +220,8 @@ enqueue_all(Name queue, uint32 count, bool has_dedup_keys, Read read, JobOf job_
 	DelayedWriter delayed = {CurrentMemoryContext};
 	PutTarget target;
 
-	put_open(&target, setting_tenant(), queue, setting_auto_create);
+	put_open(&target, setting_tenant(), entrance.name, setting_auto_create);
+	entrance.queue = &target.queue;
 	for (uint32 at = 0; at < count;)
 	{
 		for (Element &element : elements)
@@ -236,11 +240,11 @@ enqueue_all(Name queue, uint32 count, bool has_dedup_keys, Read read, JobOf job_
 		for (Element &element : elements)
 		{
 			MemoryContext caller = MemoryContextSwitchTo(per_job);
-			NewJob job = job_of(&element, target.now);
+			NewJob job = job_of(entrance, &element, target.now);
 
 			job.message.id = element.id;
 			job.message.order = element.order;
-			new_job_add(&target, &delayed, &job);
+			(void) new_job_add(&target, entrance, &delayed, &job);
 			if (target.messages.batch.count == RowBatch::size)
 				sort_index_entries(&target.messages.writer);
 			element.id = job.message.id;
@@ -261,8 +265,8 @@ enqueue_all(Name queue, uint32 count, bool has_dedup_keys, Read read, JobOf job_
 /* The same for a JSON array, and return a row for each element. */
 template <typename FindKeys, typename JobOf>
 void
-enqueue_json_array(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_dedup_keys, FindKeys find_keys,
-				   JobOf job_of)
+enqueue_json_array(FunctionCallInfo fcinfo, const Entrance &entrance, Jsonb *array, bool has_dedup_keys,
+				   FindKeys find_keys, JobOf job_of)
 {
 	JsonbIterator *values = elements_open(array);
 	const auto read = [&](Element *element) {
@@ -270,7 +274,7 @@ enqueue_json_array(FunctionCallInfo fcinfo, Name queue, Jsonb *array, bool has_d
 		find_keys(element);
 	};
 
-	enqueue_all(queue, JB_ROOT_COUNT(array), has_dedup_keys, read, job_of, [&](const Element &element) {
+	enqueue_all(entrance, JB_ROOT_COUNT(array), has_dedup_keys, read, job_of, [&](const Element &element) {
 		put_row(fcinfo, {(const pg_uuid_t *) element.id.bytes, element.duplicate});
 	});
 }
@@ -290,6 +294,8 @@ enum ArraysArgument : int
 	arrays_deliver_at,
 	arrays_on_duplicate,
 	arrays_max_attempts,
+	arrays_type,
+	arrays_dedup_window,
 };
 
 /* Builds the headers of its jobs. Neighbors often have the same. */
@@ -297,33 +303,37 @@ struct ArrayHeaders
 {
 	ArrayArgument keys;
 	ArrayArgument headers;
-	Name key; /* for jobs without one of their own; its data may be null */
-	int32 max_attempts;
 	MemoryContext context;
 	int last = -1; /* the element that built belongs to */
 	Jsonb *built;
 };
 
-Jsonb *
-headers_of_element(ArrayHeaders *from, int i)
+void
+admit_element(const Entrance &entrance, ArrayHeaders *from, const Contents *contents, int i, NewJob *job)
 {
 	const bool repeats =
 		from->last >= 0 && from->last == i - 1 && element_repeats(&from->keys, i) && element_repeats(&from->headers, i);
+	const auto check = [&] {
+		check_element(job->message.raw ? &contents->payloads : &contents->messages, i, [&] { admit(entrance, job); });
+	};
 
 	from->last = i;
 	if (repeats)
-		return from->built;
+	{
+		job->message.headers = from->built;
+		job->own = {};
+		return check();
+	}
 	MemoryContextReset(from->context);
 
 	MemoryContext caller = MemoryContextSwitchTo(from->context);
-	const Name key = from->keys.has(i) ? name_element(&from->keys, i, "key") : from->key;
 
-	from->built = headers_traced(headers_element(&from->headers, i));
-	if (key.data != nullptr)
-		from->built = headers_with_key(from->built, key);
-	from->built = headers_with_max_attempts(from->built, from->max_attempts);
+	if (from->keys.has(i))
+		job->own.key = name_element(&from->keys, i, "key");
+	job->message.headers = headers_element(&from->headers, i);
+	check();
+	from->built = job->message.headers;
 	MemoryContextSwitchTo(caller);
-	return from->built;
 }
 
 JsonbIterator *
@@ -337,7 +347,7 @@ keys_argument(FunctionCallInfo fcinfo, int argno, Jsonb *messages, const char *w
 } // namespace
 
 NewJob
-job_of_object(const JsonbValue *object, TimestampTz now, bool in_flow)
+job_of_object(const Entrance &entrance, const JsonbValue *object, TimestampTz now, bool in_flow)
 {
 	constexpr const char *hint = "For example: {\"message\": {\"order\": 17}, \"priority\": \"high\"}.";
 	LOCAL_FCINFO(fcinfo, flow_job_args);
@@ -366,24 +376,28 @@ job_of_object(const JsonbValue *object, TimestampTz now, bool in_flow)
 						errhint("%s", hint)));
 	if (raw)
 		fcinfo->args[arg_message] = fcinfo->args[arg_payload];
-	return job_arguments(fcinfo, raw, now);
+
+	NewJob job = job_arguments(fcinfo, raw, now);
+
+	admit(entrance, &job);
+	return job;
 }
 
-void
-new_job_add(PutTarget *target, DelayedWriter *delayed, NewJob *job)
+bool
+new_job_add(PutTarget *target, const Entrance &entrance, DelayedWriter *delayed, NewJob *job)
 {
-	record_producer(&job->message, target->queue.options.record_producer);
-	if (job->dedup_key.data != nullptr)
+	if (job->unique.key.data != nullptr)
 	{
 		/* the earlier job may be one of this call */
 		delayed_flush(delayed);
-		if (!work_dedup_claim(target, job->dedup_key, job->action, &job->message))
-			return;
+		if (!work_dedup_claim(target, entrance, job->unique, &job->message))
+			return false;
 	}
 	if (job->message.deliver_at != 0 && job->message.flow == 0)
 		add_timer(delayed, name_from_cstring(target->queue.name), &job->message);
 	else
 		put_message(target, &job->message);
+	return true;
 }
 
 QUEEN_FUNCTION(queen_enqueue)
@@ -393,18 +407,27 @@ QUEEN_FUNCTION(queen_enqueue_many)
 QUEEN_FUNCTION(queen_enqueue_array)
 QUEEN_FUNCTION(queen_check_job)
 
-/* queen.enqueue(queue, message jsonb, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate) returns uuid */
+/*
+ * queen.enqueue(queue, message jsonb, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate, type,
+ * max_attempts, dedup_window) returns uuid
+ */
 Datum
 queen_enqueue(PG_FUNCTION_ARGS)
 {
 	return enqueue_one(fcinfo, "queen.enqueue()", false);
 }
 
-/* queen.enqueue_bytes: the same with payload bytea, and max_attempts at the end */
+/* queen.enqueue_bytes: the same with payload bytea, and max_attempts before type */
 Datum
 queen_enqueue_bytes(PG_FUNCTION_ARGS)
 {
-	return enqueue_one(fcinfo, "queen.enqueue_bytes()", true);
+	LOCAL_FCINFO(ordered, job_args);
+
+	InitFunctionCallInfoData(*ordered, fcinfo->flinfo, job_args, InvalidOid, nullptr, nullptr);
+	for (int i = 0; i < job_args; i++)
+		ordered->args[i] = i < PG_NARGS() ? fcinfo->args[i] : NullableDatum{0, true};
+	std::swap(ordered->args[arg_type], ordered->args[arg_max_attempts]);
+	return enqueue_one(ordered, "queen.enqueue_bytes()", true);
 }
 
 /* queen.enqueue_batch(queue, messages jsonb, priority, ttl, key, keys, dedup_keys, on_duplicate) returns setof uuid */
@@ -416,12 +439,12 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 	guard_write("queen.enqueue_batch()");
 	disk_admit(Table::messages);
 
-	const Name queue = queue_argument(fcinfo, Right::producer);
+	const Entrance entrance = entrance_of_call(fcinfo);
 	Jsonb *messages = messages_argument(fcinfo, 1, "queen.enqueue()");
 
 	common.message.priority = priority_argument(fcinfo, 2);
 	common.message.ttl = ttl_argument(fcinfo, 3);
-	common.message.headers = headers_with_key_argument(headers_traced(nullptr), fcinfo, 4);
+	common.own = {.key = has_argument(fcinfo, 4) ? name_argument(fcinfo, 4, "key") : Name{}, .is_traced = true};
 
 	JsonbIterator *keys = keys_argument(fcinfo, 5, messages, "key");
 	JsonbIterator *dedup_keys = keys_argument(fcinfo, 6, messages, "dedup_key");
@@ -431,18 +454,20 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 		if (dedup_keys != nullptr)
 			(void) batch_key_next(&dedup_keys, element->at, &element->dedup_key);
 	};
-	const auto job_of = [&](Element *element, TimestampTz) {
-		NewJob job = {common.message, element->dedup_key, common.action};
+	const auto job_of = [&](const Entrance &into, Element *element, TimestampTz) {
+		NewJob job = common;
 
+		job.unique.key = element->dedup_key;
 		if (element->key.data != nullptr)
-			job.message.headers = headers_with_key(common.message.headers, element->key);
-		set_content(&job.message, JsonbPGetDatum(JsonbValueToJsonb(&element->value)), false);
+			job.own.key = element->key;
+		job.message.content = JsonbPGetDatum(JsonbValueToJsonb(&element->value));
+		admit(into, &job);
 		return job;
 	};
 
-	common.action = duplicate_job_argument(fcinfo, 7);
+	common.unique.action = duplicate_job_argument(fcinfo, 7);
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
-	enqueue_json_array(fcinfo, queue, messages, dedup_keys != nullptr, find_keys, job_of);
+	enqueue_json_array(fcinfo, entrance, messages, dedup_keys != nullptr, find_keys, job_of);
 	return (Datum) 0;
 }
 
@@ -453,7 +478,7 @@ queen_enqueue_many(PG_FUNCTION_ARGS)
 	guard_write("queen.enqueue_many()");
 	disk_admit(Table::messages);
 
-	const Name queue = queue_argument(fcinfo, Right::producer);
+	const Entrance entrance = entrance_of_call(fcinfo);
 
 	if (PG_ARGISNULL(1))
 		raise_null_argument("jobs");
@@ -465,10 +490,10 @@ queen_enqueue_many(PG_FUNCTION_ARGS)
 		if (has_field(&element->value, "dedup_key", jbvString, &key))
 			element->dedup_key = {key.val.string.val, key.val.string.len};
 	};
-	const auto job_of = [](const Element *element, TimestampTz now) {
+	const auto job_of = [](const Entrance &into, const Element *element, TimestampTz now) {
 		NewJob job;
 
-		amend_errors([&] { job = job_of_object(&element->value, now); },
+		amend_errors([&] { job = job_of_object(into, &element->value, now); },
 					 [&](ErrorData *error) { error->message = psprintf("jobs[%u]: %s", element->at, error->message); });
 		return job;
 	};
@@ -477,13 +502,13 @@ queen_enqueue_many(PG_FUNCTION_ARGS)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("jobs must be a JSON array"),
 						errhint("For example: [{\"message\": 1}, {\"message\": 2, \"delay\": \"1 hour\"}].")));
 	InitMaterializedSRF(fcinfo, 0);
-	enqueue_json_array(fcinfo, queue, jobs, true, find_keys, job_of);
+	enqueue_json_array(fcinfo, entrance, jobs, true, find_keys, job_of);
 	return (Datum) 0;
 }
 
 /*
  * queen.enqueue_array(queue, messages text[], keys, headers, dedup_keys, payloads bytea[], key, priority, ttl, delay,
- * deliver_at, on_duplicate, max_attempts) returns uuid[]
+ * deliver_at, on_duplicate, max_attempts, type, dedup_window) returns uuid[]
  */
 Datum
 queen_enqueue_array(PG_FUNCTION_ARGS)
@@ -491,7 +516,7 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 	guard_write("queen.enqueue_array()");
 	disk_admit(Table::messages);
 
-	const Name queue = queue_argument(fcinfo, Right::producer);
+	const Entrance entrance = entrance_of_call(fcinfo);
 	const Contents contents = contents_arguments(fcinfo, arrays_messages, arrays_payloads);
 	const ArrayArgument dedup_keys = array_argument(fcinfo, arrays_dedup_keys, "dedup_keys", &contents);
 	ArrayHeaders headers = {array_argument(fcinfo, arrays_keys, "keys", &contents),
@@ -501,31 +526,31 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 	core::Uuid *ids;
 	const Datum result = id_array(contents.count, &ids);
 
-	if (has_argument(fcinfo, arrays_key))
-		headers.key = name_argument(fcinfo, arrays_key, "key");
-	headers.max_attempts = max_attempts_argument(fcinfo, arrays_max_attempts);
+	common.own = own_headers_arguments(fcinfo, arrays_key, arrays_type, arrays_max_attempts);
+	common.unique.window = dedup_window_argument(fcinfo, arrays_dedup_window);
 	headers.context = AllocSetContextCreate(CurrentMemoryContext, "queen headers", ALLOCSET_DEFAULT_SIZES);
 	common.message.priority = priority_argument(fcinfo, arrays_priority);
 	common.message.ttl = ttl_argument(fcinfo, arrays_ttl);
-	common.action = duplicate_job_argument(fcinfo, arrays_on_duplicate);
+	common.unique.action = duplicate_job_argument(fcinfo, arrays_on_duplicate);
 	set_start(&common.message, fcinfo, arrays_deliver_at, arrays_delay, 0);
 
 	const auto read = [&](Element *element) {
 		if (dedup_keys.has((int) element->at))
 			element->dedup_key = name_element(&dedup_keys, (int) element->at, "dedup_key");
 	};
-	const auto job_of = [&](const Element *element, TimestampTz) {
-		NewJob job = {common.message, element->dedup_key, common.action};
+	const auto job_of = [&](const Entrance &into, const Element *element, TimestampTz) {
+		NewJob job = common;
 
 		current = (int) element->at;
-		job.message.headers = headers_of_element(&headers, current);
+		job.unique.key = element->dedup_key;
 
-		const Content content = content_element(&contents, current, job.message.headers);
+		const Content content = content_element(&contents, current, StoredValue{});
 
 		/* each version of its row would carry the white space */
 		job.message.content = content.has_white_space ? json_text_compact(content.bytes) : content.value;
 		job.message.raw = content.raw;
 		job.message.is_text = content.text;
+		admit_element(into, &headers, &contents, current, &job);
 		return job;
 	};
 	const auto report = [&](const Element &element) { ids[element.at] = element.id; };
@@ -538,7 +563,7 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 			error->message = psprintf("%s: %s", element_name(&dedup_keys, current), error->message);
 	};
 
-	amend_errors([&] { enqueue_all(queue, (uint32) contents.count, dedup_keys.is_given, read, job_of, report); },
+	amend_errors([&] { enqueue_all(entrance, (uint32) contents.count, dedup_keys.is_given, read, job_of, report); },
 				 amend);
 	MemoryContextDelete(headers.context);
 	return result;
@@ -548,8 +573,11 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 Datum
 queen_check_job(PG_FUNCTION_ARGS)
 {
-	(void) name_argument(fcinfo, 0, "queue");
-	(void) job_arguments(fcinfo, false, 0);
+	/* the node checks the privilege */
+	const Entrance entrance = {GetUserId(), name_argument(fcinfo, 0, "queue")};
+	NewJob job = job_arguments(fcinfo, false, 0);
+
+	admit(entrance, &job);
 	PG_RETURN_VOID();
 }
 

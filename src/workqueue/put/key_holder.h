@@ -6,9 +6,15 @@
 
 #include "timer_store/timer_rows.h"
 #include "workqueue/put/put.h"
+#include "workqueue/rows/job_notes.h"
 
 namespace queen
 {
+
+inline constexpr JobNote note_passed{0x60};
+
+/* A key with a window of its own stores the end of that, plus this, as its time. No wrong clock is so far ahead. */
+inline constexpr int64 job_window_shift = USECS_PER_DAY * 365 * 5000;
 
 /* A row of queen.job_keys. */
 struct JobKey
@@ -16,6 +22,18 @@ struct JobKey
 	core::Uuid hash;
 	core::Uuid id;
 	TimestampTz enqueued_at;
+
+	bool
+	has_own_window() const
+	{
+		return enqueued_at > job_window_shift;
+	}
+
+	bool
+	is_in_own_window(TimestampTz now) const
+	{
+		return enqueued_at > now + job_window_shift;
+	}
 };
 
 JobKey job_key_read(TupleTableSlot *slot);

@@ -31,12 +31,12 @@ job_move_from_timer(PutTarget *target, const WorkMessage &job)
 	put_message(target, &job);
 }
 
-/* A dead job starts anew. It must not have been cancelled. */
+/* A dead job starts anew. It must not have been cancelled. Without out_of_order, see work_dedup_insist. */
 inline void
-job_move_from_dead(PutTarget *target, const WorkMessage &job)
+job_move_from_dead(PutTarget *target, const WorkMessage &job, bool out_of_order = true)
 {
 	job_notes_clear(target->queue.log_id, job.id);
-	work_dedup_reclaim(target, job.dedup_hash, job.id);
+	(out_of_order ? work_dedup_reclaim : work_dedup_insist)(target, job.dedup_hash, job.id);
 	put_message(target, &job);
 	if (job.flow == 0)
 		return;

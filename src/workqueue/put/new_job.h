@@ -13,15 +13,18 @@ namespace queen
 struct NewJob
 {
 	WorkMessage message;
-	Name dedup_key; /* its data is null if there is none */
-	DuplicateJob action;
+	OwnHeaders own; /* job_admit adds them to those of the message */
+	Uniqueness unique;
 };
 
-/* An element of queen.enqueue_many, without its id. With in_flow, the further fields of queen.enqueue_flow are ignored. */
-NewJob job_of_object(const JsonbValue *object, TimestampTz now, bool in_flow = false);
+/*
+ * An element of queen.enqueue_many, admitted, but without its id. With in_flow, the further fields of queen.enqueue_flow
+ * are ignored.
+ */
+NewJob job_of_object(const Entrance &entrance, const JsonbValue *object, TimestampTz now, bool in_flow = false);
 
-/* If the job is dropped as a duplicate, its id becomes that of the earlier one. */
-void new_job_add(PutTarget *target, DelayedWriter *delayed, NewJob *job);
+/* Returns false if the job is dropped as a duplicate. Its id then changes as work_dedup_claim says. */
+bool new_job_add(PutTarget *target, const Entrance &entrance, DelayedWriter *delayed, NewJob *job);
 
 } // namespace queen
 
