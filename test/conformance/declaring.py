@@ -33,7 +33,7 @@ def chosen_options(t: Trial) -> None:
     t.wait_for("the job has used up its attempts", has_died)
     attempts = t.attempts(["idle4-failing"])["idle4-failing"]
     t.check(max(map(int, attempts)) == 5 and max(delays, default=0) <= 60,
-            "an admin's retries hold, although they equal the server's defaults", (attempts, delays))
+            "an admin's retries hold", (attempts, delays))
 
 
 def saved_options(t: Trial) -> None:
@@ -43,8 +43,6 @@ def saved_options(t: Trial) -> None:
     chosen = {name: source for name, (_, source) in options(t, "idle5").items() if source in ("admin", "application")}
     chosen.pop("keep_finished", None)   # Django's backend has a setting for it
     t.check(not chosen, "a worker does not pass its defaults off as somebody's choice", chosen)
-    if not t.lacks("retry defaults"):
-        t.wait_for("it has declared them", lambda: options(t, "idle5")["max_delivery_attempts"][1] == "library")
     before = options(t, "idle5")
     t.sql("SELECT queen.configure(queue, options) FROM queen.describe_queues() WHERE queue = 'idle5'")
     changed = {name: now for name, now in options(t, "idle5").items() if now[0] != before[name][0]}
@@ -87,9 +85,7 @@ def open_creation(t: Trial) -> None:
         t.finish_once(t.begin("creating"), "a worker starts while an open transaction creates one of its queues")
     t.send(["idle98-first"])
     t.wait_for("it serves that queue afterwards", lambda: "idle98-first" in t.service.succeeded)
-    if not t.lacks("retry defaults"):
-        t.wait_for("it has declared it", lambda: options(t, "idle98")["max_delivery_attempts"][1] == "library")
-    t.say("ok", "it sets that queue up afterwards, and serves it")
+    t.say("ok", "it serves that queue afterwards")
 
 
 def view(t: Trial) -> None:

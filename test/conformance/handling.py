@@ -1,4 +1,6 @@
 """Scenarios for what a handler is told, and what becomes of its answer."""
+import json
+
 from service import DELAY, DONE, FAIL, POSTPONE, RAISE, RETRY, Answer
 from trial import EVENTS, GROUP, HOUR, JOBS, Failure, Trial, needs
 
@@ -60,12 +62,12 @@ def poison(t: Trial) -> None:
                 "its partition has waited for it")
 
     for queue in t.queues:
-        t.sql("SELECT queen.retry_dead(%s, before => 'infinity')", queue)
+        t.sql("SELECT queen.retry_dead(%s, before => 'infinity', out_of_order => true)", queue)
     t.drain()
     t.check(set(t.dead()) == set(bad) and min(t.counts(bad).values()) > 3, "it fails again after retry_dead", t.dead())
     t.service.answers.update(dict.fromkeys(bad, DONE))
     for queue in t.queues:
-        t.sql("SELECT queen.retry_dead(%s, before => 'infinity')", queue)
+        t.sql("SELECT queen.retry_dead(%s, before => 'infinity', out_of_order => true)", queue)
     t.drain()
     t.check(t.service.succeeded >= set(bad) and not t.dead(), "it succeeds after retry_dead", t.dead())
     keys = [{delivery.key for delivery in t.service.deliveries(name)} for name in names]
@@ -82,15 +84,55 @@ def undecodable(t: Trial) -> None:
     t.sql("SELECT queen.enqueue(%s, '[\"jobs-foreign\"]'), queen.enqueue_bytes(%s, 'jobs-binary \\377\\000')",
           JOBS, JOBS)
     bad = ["jobs-foreign", "jobs-binary"]
-    if EVENTS in t.queues:
-        t.sql("SELECT queen.push(%s, '[\"events-foreign\"]', 'customer')", EVENTS)
-        bad.append("events-foreign")
-    good = [f"{queue}-decodable" for queue in t.queues]
+    good = ["jobs-decodable"]
     t.send(good)
     t.drain()
-    check_neighbours(t, bad, good, "what cannot be decoded becomes a dead letter, and the worker goes on")
+    check_neighbours(t, bad, good, "a job that cannot be decoded becomes a dead letter, and the worker goes on")
     t.check(all(attempts == 1 and error for attempts, error in t.dead("attempts, error").values()),
             "it does so at once, with an error", t.dead("attempts, error"))
+
+
+def waits_until_skipped(t: Trial, label: str, what: str) -> None:
+    """The partition has a message that fails. Its limit is the server's, and only the delays are short."""
+    def attempts() -> int:
+        rows = t.sql("SELECT attempts FROM queen.list_blocked(%s)", EVENTS)
+        return rows[0][0] or 0 if rows else 0
+
+    behind = f"events-{label}-after"
+    t.send([behind])
+    t.wait_for("it has failed seven times", lambda: attempts() > 6 or t.dead())
+    limit = options(t, EVENTS, GROUP)["max_deliveries"]
+    t.check(not t.dead() and not t.service.deliveries(behind) and limit == ("unlimited", "server"), what,
+            (t.dead(), limit))
+    t.sql("SELECT queen.skip(%s, %s, 'customer')", EVENTS, GROUP)
+    t.drain()
+    t.check(t.once([behind]), "the next one follows once it is skipped", t.counts([behind]))
+    t.sql("SELECT queen.delete_dead(%s, before => 'infinity')", EVENTS)
+
+
+@needs("logs")
+def failing_event(t: Trial) -> None:
+    t.work()
+    t.sql("SELECT queen.configure(%s, %s)", EVENTS,
+          json.dumps({"max_deliveries": None, "retry_delay": 0.1, "encrypted": False}))
+    t.service.answers["events-failing"] = RAISE
+    t.send(["events-failing"])
+    waits_until_skipped(t, "failing", "by default, a partition waits at an event that fails")
+    unreadable = {"encrypted": {"queen_codec": "unknown", "json": "AAAA"}, "foreign": ["events-foreign"]}
+    for label, message in unreadable.items() if t.subject.has("decoding") else ():
+        t.sql("SELECT queen.push(%s, %s, 'customer')", EVENTS, json.dumps(message))
+        waits_until_skipped(t, label, f"it waits at an event that cannot be read, being {label}")
+
+
+@needs("logs")
+def numbers(t: Trial) -> None:
+    t.work()
+    exact = ("1234567890123456789", "12345678.123456789012")
+    t.sql("SELECT queen.push(%s, %s, 'customer')", EVENTS,
+          f'{{"name": "events-numbers", "account": {exact[0]}, "amount": {exact[1]}}}')
+    t.drain()
+    [delivery] = t.service.deliveries("events-numbers")
+    t.check(all(number in delivery.body for number in exact), "numbers arrive with all their digits", delivery.body)
 
 
 def fail(t: Trial) -> None:
@@ -181,12 +223,8 @@ def defaults(t: Trial) -> None:
     t.check(found == (3, "application"), "what the application has declared stays", found)
     for queue, source in (("idle1", "application"), ("idle2", "admin")):
         found = options(t, queue)
-        t.check((found["retry_delay_max"], found["max_delivery_attempts"]) == (("00:00:01", source), (25, "library")),
-                f"an {source}'s short retry_delay_max stays, beside the library's attempts", found)
-    if EVENTS in t.queues:
-        t.sql("SELECT queen.configure(%s, '{\"max_deliveries\": null, \"retry_delay\": null}')", EVENTS)
-        found = [options(t, EVENTS, group)["max_deliveries"][1] for group in (GROUP, None)]
-        t.check(found == ["library", "server"], "in a log, the library's retries hold for its own group only", found)
+        t.check((found["retry_delay_max"], found["max_delivery_attempts"]) == (("00:00:01", source), (25, "server")),
+                f"an {source}'s short retry_delay_max stays, beside the default attempts", found)
 
 
 def options(t: Trial, queue: str, group: str | None = None) -> dict[str, tuple[object, str]]:

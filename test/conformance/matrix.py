@@ -18,6 +18,7 @@ FIRST, LAST = surviving.stalled_commit, stream.stream
 # Those that can share a worker come first. Connections are counted before a handler has any of its own.
 SCENARIOS = {scenario.__name__: scenario for scenario in (
     FIRST, handling.transaction, holding.connections, handling.trace, handling.poison, handling.undecodable,
+    handling.failing_event, handling.numbers,
     handling.fail, handling.retry, handling.postpone, handling.framework_retry, handling.defaults,
     declaring.saved_options, holding.long_work, holding.cancel, isolating.context, isolating.bad_jobs,
     isolating.time_limit, isolating.hung_cancelled, surviving.lease_runs_out, isolating.bad_queue, surviving.blocked,

@@ -36,6 +36,7 @@ class Delivery:
     worker: str             # the path of its WORK_URL
     pid: int | None         # of the process in which the handler runs
     inherited: str | None   # the message whose handler has left something in this one's context
+    body: str = ""
     began: float = dataclasses.field(default_factory=time.monotonic)
     ended: float = math.inf
     answer: Answer | None = None    # stays None if the handler hangs up
@@ -134,7 +135,7 @@ class Request(http.server.BaseHTTPRequestHandler):
         header = self.headers.get
         delivery = Delivery(json.loads(body)["name"], header("Idempotency-Key"), header("Queen-Attempt"),
                             (header("traceparent"), header("tracestate")), self.path[1:],
-                            int(header("Handler-Pid", 0)) or None, header("Inherited"))
+                            int(header("Handler-Pid", 0)) or None, header("Inherited"), body.decode())
         self.server.deliver(delivery, self.connection)
         if not delivery.answer:
             raise ConnectionAbortedError

@@ -5,8 +5,7 @@ SELECT queen.create_queue('jobs', 'work'), queen.create_queue('events', 'log');
 SELECT queen.subscribe('events', 'billing');
 SELECT queen.create_queue('undeclared', 'work');
 SELECT queen.declare_queue('idle0', 'work', '{"max_delivery_attempts": 3}');
--- below the first delay that a library would declare
+-- below the default's first delay
 SELECT queen.declare_queue('idle1', 'work', '{"retry_delay_max": "1 second"}');
 SELECT queen.create_queue('idle2', 'work', '{"retry_delay_max": "1 second"}');
--- the same as the server's defaults
 SELECT queen.create_queue('idle4', 'work', '{"max_delivery_attempts": 5, "retry_delay_base": 1, "retry_delay_max": 60}');

@@ -35,11 +35,11 @@ def is_flow(name):
 
 
 def decode(message):
-    return {"name": message["name"]}
+    return {**message, "name": message["name"]}
 
 
 def request(message, key, attempt, headers):
-    body = json.dumps(message)
+    body = json.dumps(message, default=str)
     fields = {"Content-Length": len(body), "Idempotency-Key": key, "Queen-Attempt": attempt,
               "traceparent": headers.get("traceparent"), "tracestate": headers.get("tracestate"),
               "Handler-Pid": os.getpid(), "Inherited": tenant.get()}

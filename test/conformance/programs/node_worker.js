@@ -29,7 +29,7 @@ function post(job, message) {
   return new Promise((resolve, reject) => {
     http.request(WORK_URL, { method: 'POST', headers: headersOf(job), signal, agent: false }, resolve)
       .on('error', reject)
-      .end(JSON.stringify(message));
+      .end(JSON.stringify(Object.fromEntries(Object.entries(message).map(([name, value]) => [name, String(value)]))));
   });
 }
 

@@ -4,6 +4,7 @@
 ENV["DATABASE_URL"] = "postgresql:///#{ENV.fetch("PGDATABASE")}?prepared_statements=false"
 require "fiddle"
 require "json"
+require "bigdecimal/util"
 require "logger"
 require "socket"
 require "rails"
@@ -50,7 +51,7 @@ module Harness
   end
 
   def self.post(message, queen)
-    body = JSON.generate(message)
+    body = JSON.generate(message.transform_values { |value| value.is_a?(Numeric) ? value.to_d.to_s("F") : value })
     fields = { "Content-Length" => body.bytesize, "Idempotency-Key" => queen.idempotency_key,
                "Queen-Attempt" => queen.attempt, "Handler-Pid" => Process.pid, "Inherited" => Current.tenant,
                **queen.headers.slice("traceparent", "tracestate") }.compact
@@ -92,7 +93,7 @@ class PostConsumer < Queen::Consumer
   consumes "events", group: "billing"
 
   def consume(message)
-    raise Queen::Fail, "a message needs a name" unless message.is_a?(Hash)
+    raise TypeError, "a message needs a name" unless message.is_a?(Hash)
 
     Harness.call(message, queen)
   end
