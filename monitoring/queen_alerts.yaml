@@ -66,6 +66,15 @@ groups:
             $labels.instance $labels.datname $labels.tenant $labels.queue $labels.type | query }}{{ with .Labels.cause }}: {{ . }}{{ end }}{{ end }}
           description: "None has succeeded for {{ humanizeDuration $value }}. Postponing uses up no attempt, so they never become dead letters."
 
+      # For single jobs among others that succeed. One that waits its turn once raises no alert.
+      - alert: QueenJobsKeepWaiting
+        expr: max without (code) (queen:problems{code="postponed_jobs"}) > 0 unless on (instance, datname, tenant, queue) queen_job_type_trouble_seconds{state="postponed"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some jobs of queue {{ $labels.queue }} keep being postponed"
+          description: "queen status names one, with the reason."
+
       # After a repair, the jobs of a type that has failed get 15 minutes for their next attempt.
       - alert: QueenJobsKeepFailing
         expr: max without (code) (queen:problems{code="jobs_keep_failing"}) > 0 unless on (instance, datname, tenant, queue) ALERTS{alertname=~"QueenJobsFail|QueenMostAttemptsFail"}
@@ -84,7 +93,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Failing messages hold up group {{ $labels.consumer_group }} of queue {{ $labels.queue }}"
-          description: "queen.list_blocked() shows the errors. Each partition waits until its message succeeds or becomes a dead letter."
+          description: "queen.list_blocked() shows the errors. Fix their cause and call queen.retry_blocked(), or pass over a message with queen.skip()."
 
       # deliveries show consumers that connect for each call
       - alert: QueenHasNoConsumer
@@ -116,6 +125,27 @@ groups:
         annotations:
           summary: "Cron rule {{ $labels.subject }} of queue {{ $labels.queue }} skips its runs"
           description: "An earlier run has not finished. queen status names its job."
+
+      - alert: QueenDeadLettersPileUp
+        expr: max without (code) (queen:problems{code="many_dead_letters"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has a thousand dead letters or more"
+          description: "Fix their cause and call queen.retry_dead(), or call queen.delete_dead()."
+
+      - alert: QueenPausedWorkPilesUp
+        expr: max without (code) (queen:problems{code="paused"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages{{ with $labels.consumer_group }} for group {{ . }}{{ end }} have waited for a day in paused queue {{ $labels.queue }}"
+          description: "Call queen.resume(), or queen.dismiss_problem() if the pause is meant to last."
+
+      - alert: QueenUnreadEventsWereDeleted
+        expr: max without (code) (queen:problems{code="unread_deleted"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Retention has deleted events of queue {{ $labels.queue }} that group {{ $labels.consumer_group }} had not completed"
+          description: "Repair what the group keeps, raise the option retention, and call queen.dismiss_problem()."
 
       - alert: QueenWorkHangs
         expr: |

@@ -125,7 +125,7 @@ queen_job_type_trouble:
       t.state, greatest(EXTRACT(epoch FROM pg_catalog.clock_timestamp() - t.state_since), 0) AS seconds
     FROM (SELECT tenant, queue, type, state, state_since, CASE WHEN last_error_at >= state_since THEN last_cause END AS cause,
         pg_catalog.row_number() OVER (PARTITION BY tenant, queue ORDER BY state, state_since, type) AS turn
-      FROM queen.stat_job_types(options => '{"troubled": true}')) t
+      FROM queen.stat_job_types(options => '{"troubled": true, "public": true}')) t
     WHERE t.turn <= 20 ORDER BY t.turn, t.state, t.state_since LIMIT 500
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
@@ -133,7 +133,7 @@ queen_job_type_trouble:
     - queue: { usage: "LABEL", description: "Queue" }
     - type: { usage: "LABEL", description: "Job type; none for jobs without one" }
     - state: { usage: "LABEL", description: "failing or postponed" }
-    - cause: { usage: "LABEL", description: "The last error, with question marks for what varies" }
+    - cause: { usage: "LABEL", description: "The class of the last error, or its cause if the queue has the option expose_errors" }
     - seconds: { usage: "GAUGE", description: "For how long jobs of the type have mostly failed, or have only been postponed; absent otherwise" }
 
 # list_problems decides. It is asked only if it may say yes, because it can wait for a lock.
@@ -145,14 +145,14 @@ queen_queue_trouble:
       t.failures
     FROM (SELECT tenant, queue, (pg_catalog.array_agg(last_cause ORDER BY last_error_at DESC NULLS LAST))[1] AS cause,
         sum(failed_by_minute[59] + failed_by_minute[60]) AS failures, sum(completed_by_minute[59] + completed_by_minute[60]) AS completions
-      FROM queen.stat_job_types() GROUP BY tenant, queue HAVING every(state <> 'failing')) t
+      FROM queen.stat_job_types(options => '{"public": true}') GROUP BY tenant, queue HAVING every(state <> 'failing')) t
     WHERE CASE WHEN t.failures >= t.completions + 10 THEN (t.tenant, t.queue) IN (SELECT tenant, queue FROM queen.list_problems(max_rows => 10000) WHERE code = 'failing_jobs') END
     ORDER BY t.failures DESC LIMIT 100
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
     - queue: { usage: "LABEL", description: "Queue" }
-    - cause: { usage: "LABEL", description: "The last error, with question marks for what varies" }
+    - cause: { usage: "LABEL", description: "The class of the last error, or its cause if the queue has the option expose_errors" }
     - failures: { usage: "GAUGE", description: "Failed attempts in this minute and the last, if the queue is failing, but none of its types alone; absent otherwise" }
 
 # Likewise: only while jobs wait and dead letters exist, and none of queen's tables is locked.

@@ -11,7 +11,7 @@ CREATE FUNCTION queen.stat_job_types(queue text DEFAULT NULL, options jsonb DEFA
 	OUT wait_total double precision, OUT run_total double precision, OUT stats_reset timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_job_types';
 COMMENT ON FUNCTION queen.stat_job_types(text, jsonb) IS
-'Returns pg_stat_queen_job_types. Set the option "troubled" to true to omit types whose state is "ok".';
+'Returns pg_stat_queen_job_types. Set the option "troubled" to true to omit types whose state is "ok", and "public" to get only the class of an error, unless its queue has the option expose_errors.';
 
 CREATE VIEW queen.pg_stat_queen_job_types AS SELECT * FROM queen.stat_job_types();
 COMMENT ON VIEW queen.pg_stat_queen_job_types IS
@@ -31,7 +31,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_p95 IS 'Its 95th percentile.
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_p99 IS 'Its 99th percentile.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_completed_at IS 'When a job was last completed.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_error_at IS 'When an attempt last failed with an error. While none fails, the reason for a postponement counts as one.';
-COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_error IS 'That error without its stack trace, cut at 255 bytes. queen.erase clears it.';
+COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_error IS 'That error without its stack trace, cut at 255 bytes. queen.erase clears it. A role that may not read the queue gets only its class.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_cause IS 'Its cause, as queen.list_job_causes shows it.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.completed_by_minute IS 'Completions in each of the last 60 minutes. The last element is the current minute.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.failed_by_minute IS 'The same for failed attempts.';

@@ -12,6 +12,7 @@
 #include "log/segments/tail_lock.h"
 #include "message/failed_deliveries.h"
 #include "monitor/few_cursors.h"
+#include "monitor/visible_errors.h"
 #include "queue/queues.h"
 #include "server/calls/result_rows.h"
 #include "server/memory/containers.h"
@@ -134,9 +135,14 @@ report_cursor(BlockedReport *report, int64 partition_id, int64 group_id, Transac
 		!group_find_by_id(group_id, &group) || !queue_find_by_id(&report->queues, group.queue_id, &queue) ||
 		!admit_row(report, &queue, group.name))
 		return;
+
+	const char *error = cursor->last_error != nullptr ? text_to_cstring(cursor->last_error) : nullptr;
+
+	/* a group's own consumers see its errors, too */
+	if (sees_all_statistics(report->fcinfo))
+		error = visible_error(&queue.tenant, queue.name, error);
 	put_row(report->fcinfo, {&queue.tenant, queue.name, partition.name, group.name, block.offset, block.reason,
-							 cursor_deliveries(cursor, block.offset), null_if(has_xid, cursor->blocked_until),
-							 datum_cell(PointerGetDatum(cursor->last_error), cursor->last_error == nullptr),
+							 cursor_deliveries(cursor, block.offset), null_if(has_xid, cursor->blocked_until), error,
 							 datum_cell(TransactionIdGetDatum(block.xid), !has_xid)});
 }
 

@@ -113,6 +113,9 @@ struct Tally
 /* So many failed attempts of one message are no accident. */
 inline constexpr int32 many_failures = 5;
 
+/* Jobs may well postpone themselves for a while, to wait for something. */
+inline constexpr int64 long_postponed = 10 * USECS_PER_MINUTE;
+
 struct JobTrouble
 {
 	Tally jobs;
@@ -124,7 +127,8 @@ struct JobTroubles
 {
 	JobTrouble failing; /* by the time of their enqueue */
 	JobTrouble overdue; /* by that of their start */
-	bool holds_up_flow; /* one of the latter is needed by others */
+	JobTrouble put_off; /* by that of their enqueue */
+	bool holds_up_flow; /* an overdue one is needed by others */
 };
 
 /* A partition that waits for a retry. */

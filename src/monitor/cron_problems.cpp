@@ -6,6 +6,7 @@
 #include "monitor/cron_problems.h"
 
 #include "message/dead_letters.h"
+#include "monitor/visible_errors.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "server/rights/rights.h"
@@ -83,18 +84,18 @@ add_failed_runs(const RuleCase &rule)
 		return;
 
 	const bool has_letter = job_is_dead(rule.finder, {rule.queue_id, last->message_id});
+	const char *error = has_letter ? slot_cstring(rule.finder->letters.slot, dead_col_error) : nullptr;
 	Problem *problem = rule.add(Severity::warning, "cron_run_failed", "has failed", since);
 
 	problem->renewed_at = last->finished_at;
 	problem->message_id = has_letter ? last->message_id : core::Uuid{};
-	problem->detail =
-		psprintf("Its last run %s %s ago%s.%s",
-				 last->outcome == RunOutcome::dead		? "died"
-				 : last->outcome == RunOutcome::expired ? "expired"
-														: "was discarded after an error",
-				 duration_in_words(GetCurrentTimestamp() - last->finished_at),
-				 count > 1 ? psprintf(", like %s before it", counted(count - 1, "run")) : "",
-				 error_remark(has_letter ? slot_cstring(rule.finder->letters.slot, dead_col_error) : nullptr));
+	problem->detail = psprintf("Its last run %s %s ago%s.%s",
+							   last->outcome == RunOutcome::dead	  ? "died"
+							   : last->outcome == RunOutcome::expired ? "expired"
+																	  : "was discarded after an error",
+							   duration_in_words(GetCurrentTimestamp() - last->finished_at),
+							   count > 1 ? psprintf(", like %s before it", counted(count - 1, "run")) : "",
+							   error_remark(visible_error(rule.name.tenant, rule.name.queue.data, error)));
 	problem->hint = has_letter ? psprintf("Fix the cause, and call queen.run_job(%s, '%s'), or wait for the next run.",
 										  quote_literal_cstr(rule.name.queue.data), uuid_text(last->message_id))
 							   : psprintf("queen.list_cron_runs(%s) shows its runs.", rule.arguments());

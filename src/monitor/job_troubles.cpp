@@ -66,16 +66,39 @@ note_running(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, Timest
 	troubles->holds_up_flow |= (row.flow & flow_is_needed) != 0;
 }
 
+/* A job that comes back soon polls for something, and nothing limits that. One that is put off for long has a plan. */
+void
+note_postponed(JobTroubles *troubles, TupleTableSlot *slot, TimestampTz now)
+{
+	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
+
+	if (!slot_attisnull(slot, message_col_last_error + 1) && !awaits_step(slot) &&
+		enqueued_at <= now - long_postponed && slot_int8(slot, message_col_visible_at) <= now + long_postponed)
+		add_trouble(
+			&troubles->put_off,
+			{{1, enqueued_at, enqueued_at}, now - enqueued_at, uuid_from_datum(slot_datum(slot, message_col_id))});
+}
+
 } // namespace
+
+bool
+awaits_step(TupleTableSlot *slot)
+{
+	MessageRow row;
+
+	if (!slot_attisnull(slot, message_col_delivered_at + 1))
+		return false;
+	message_row_read(slot, &row);
+	return !row.nulls[message_col_awaited_step];
+}
 
 void
 job_troubles_note(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, TimestampTz now)
 {
 	static constinit MemoryContext per_job = nullptr;
 
-	/* a job that is postponed, or waits in a flow, has last done what it was meant to */
 	if (slot_attisnull(slot, message_col_delivered_at + 1))
-		return;
+		return note_postponed(troubles, slot, now);
 
 	const bool is_running =
 		!slot_attisnull(slot, message_col_receipt + 1) && slot_int8(slot, message_col_visible_at) > now;
@@ -100,6 +123,7 @@ job_troubles_add(JobTroubles *troubles, const JobTroubles &more)
 {
 	add_trouble(&troubles->failing, more.failing);
 	add_trouble(&troubles->overdue, more.overdue);
+	add_trouble(&troubles->put_off, more.put_off);
 	troubles->holds_up_flow |= more.holds_up_flow;
 }
 

@@ -14,6 +14,8 @@ void job_troubles_note(JobTroubles *troubles, int64 queue_id, TupleTableSlot *sl
 
 void job_troubles_add(JobTroubles *troubles, const JobTroubles &more);
 
+bool awaits_step(TupleTableSlot *slot);
+
 } // namespace queen
 
 #endif

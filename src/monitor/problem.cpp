@@ -21,6 +21,14 @@ hint_for_retrying(const char *queue)
 }
 
 const char *
+hint_for_postponed(const char *queue)
+{
+	return psprintf("Postponing uses up no attempt, so they never become dead letters. Find out what they "
+					"wait for; queen.list_jobs(%s, 'scheduled') shows them.",
+					quote_literal_cstr(queue));
+}
+
+const char *
 counted(int64 count, const char *noun)
 {
 	const char *groups = "";

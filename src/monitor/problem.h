@@ -45,8 +45,9 @@ const char *duration_in_words(int64 microseconds);
 /* A sentence to append, or nothing for an error that is null or empty. It leaves out a stack trace. */
 const char *error_remark(const char *error);
 
-/* Where the errors of a queue's retrying jobs are. */
+/* Where the errors of a queue's retrying or postponed jobs are. */
 const char *hint_for_retrying(const char *queue);
+const char *hint_for_postponed(const char *queue);
 
 /* Lock tables and their indexes for reading, without waiting: a lock may be the very problem that the caller seeks. */
 bool try_to_read(std::initializer_list<Table> tables);

@@ -29,6 +29,7 @@ constexpr int64 many_retrying = 10;
 constexpr int64 many_dead = 1000;
 constexpr int64 many_overdue = 3;
 constexpr int64 running_for_long = USECS_PER_HOUR;
+constexpr int64 paused_for_long = USECS_PER_DAY;
 
 /* A worker that was killed has this long to be restarted. */
 constexpr int64 restart_time = 30 * USECS_PER_SEC;
@@ -138,7 +139,8 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 		return;
 	if (queue.paused || (group != nullptr && group->paused))
 	{
-		add(Severity::notice, Rule::paused, gauges.oldest_ready, gauges.ready);
+		add(has_lasted(gauges.oldest_ready, paused_for_long) ? Severity::warning : Severity::notice, Rule::paused,
+			gauges.oldest_ready, gauges.ready);
 		return;
 	}
 	/* a limit holds retries back, too */
@@ -178,11 +180,11 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 }
 
 bool
-has_failing_types(const ProblemSearch *search, const QueueState &queue)
+types_have(const ProblemSearch *search, const QueueState &queue, const char *code)
 {
 	return std::ranges::any_of(*search->others, [&](const Problem &other) {
-		return other.queue != nullptr && strcmp(other.queue, queue.name) == 0 &&
-			   strcmp(other.code, "failing_jobs") == 0 && memcmp(other.tenant, &queue.tenant, UUID_LEN) == 0;
+		return other.queue != nullptr && strcmp(other.queue, queue.name) == 0 && strcmp(other.code, code) == 0 &&
+			   memcmp(other.tenant, &queue.tenant, UUID_LEN) == 0;
 	});
 }
 
@@ -220,8 +222,9 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 		add(Severity::warning, Rule::failing_timers, queue.failing_timers);
 	if (const Tally &dead = queue.new_dead; dead.last > rows.now - news_period)
 		add(Severity::warning, Rule::new_dead_letters, {Max(dead.count, 1), Min(dead.first, dead.last), dead.last});
+	/* a dismissal of these lasts until another one dies */
 	else if (queue.total.dead >= many_dead)
-		add(Severity::notice, Rule::many_dead_letters, {queue.total.dead, DT_NOEND, queue.unseen_dead.last});
+		add(Severity::warning, Rule::many_dead_letters, {queue.total.dead, DT_NOEND, Max(queue.unseen_dead.last, 1)});
 	else if (queue.unseen_dead.count > 0)
 		add(Severity::notice, Rule::unseen_dead_letters, queue.unseen_dead);
 	if (queue.trend.last[trend_expired] > rows.now - news_period)
@@ -232,7 +235,10 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 				? Severity::warning
 				: Severity::notice,
 			Rule::long_running, troubles.overdue.jobs);
-	if ((troubles.failing.jobs.count == 0 && !has_unnoticed_retries(queue)) || has_failing_types(search, queue))
+	if (troubles.put_off.jobs.count > 0 && !types_have(search, queue, "postponed_jobs"))
+		add(Severity::warning, Rule::postponed_jobs, troubles.put_off.jobs);
+	if ((troubles.failing.jobs.count == 0 && !has_unnoticed_retries(queue)) ||
+		types_have(search, queue, "failing_jobs"))
 		return;
 	if (troubles.failing.jobs.count > 0)
 		add(Severity::warning, Rule::jobs_keep_failing, troubles.failing.jobs);

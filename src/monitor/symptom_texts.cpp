@@ -7,6 +7,7 @@
 #include "log/catalog/partitions.h"
 #include "log/segments/cursors.h"
 #include "monitor/symptoms.h"
+#include "monitor/visible_errors.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "workqueue/flows/job_finder.h"
@@ -69,7 +70,7 @@ lost_worker_remark(const RosterEntry *worker)
 
 /* The partition that has failed most often, and its error. */
 const char *
-worst_partition_remark(const GroupState &group)
+worst_partition_remark(const QueueState &queue, const GroupState &group)
 {
 	const char *remark = "";
 	PartitionTable partitions;
@@ -88,9 +89,11 @@ worst_partition_remark(const GroupState &group)
 		era_seek(&cursors, {group.blocks.worst_id, group.group_id}, snapshot) == EraSeek::found)
 	{
 		cursor_read(&cursors, &cursor);
-		remark = psprintf(" Partition %s has had %s.%s", json_string(partition.name),
-						  counted(group.blocks.worst_failures, "failed attempt"),
-						  error_remark(cursor.last_error != nullptr ? text_to_cstring(cursor.last_error) : nullptr));
+		remark = psprintf(
+			" Partition %s has had %s.%s", json_string(partition.name),
+			counted(group.blocks.worst_failures, "failed attempt"),
+			error_remark(visible_error(&queue.tenant, queue.name,
+									   cursor.last_error != nullptr ? text_to_cstring(cursor.last_error) : nullptr)));
 	}
 	era_close(&cursors);
 	partition_table_close(&partitions);
@@ -115,8 +118,9 @@ with_example(Problem problem, const Case &it, const JobTrouble &trouble, const c
 			message_row_read(finder.messages.slot, &row);
 			if (const Name name = type_of_row(&row); name.data != nullptr)
 				type = psprintf(" of type %s", json_string(name_to_cstring(name)));
-			if (it.symptom.rule == Rule::jobs_keep_failing)
-				error = slot_cstring(finder.messages.slot, message_col_last_error);
+			if (it.symptom.rule != Rule::long_running)
+				error = visible_error(&it.queue.tenant, it.queue.name,
+									  slot_cstring(finder.messages.slot, message_col_last_error));
 		}
 		job_finder_close(&finder);
 	}
@@ -213,11 +217,11 @@ put_into_words(const ProblemSearch *search, const Case &it)
 		case Rule::blocked_partitions:
 			return problem(
 				psprintf("has %s", counted(symptom.count, "blocked partition")),
-				psprintf("A partition waits until its failing message succeeds or becomes a dead letter.%s%s",
+				psprintf("A partition waits until its failing message succeeds or is skipped.%s%s",
 						 it.group.gauges.blocked > 0
 							 ? psprintf(" That holds up %s.", counted(it.group.gauges.blocked, noun))
 							 : "",
-						 worst_partition_remark(it.group)),
+						 worst_partition_remark(it.queue, it.group)),
 				psprintf(
 					"queen.list_blocked(%s) shows the errors. Fix their cause and call queen.retry_blocked(%s), or pass over a message with queen.skip.",
 					queue, place));
@@ -247,6 +251,11 @@ put_into_words(const ProblemSearch *search, const Case &it)
 				it, it.queue.troubles.overdue,
 				psprintf("has been running for %s, far longer than usual",
 						 duration_in_words(it.queue.troubles.overdue.worst)));
+		case Rule::postponed_jobs:
+			return with_example(problem(psprintf("has %s that %s postponed", messages,
+												 symptom.count == 1 ? "keeps being" : "keep being"),
+										"", hint_for_postponed(it.queue.name)),
+								it, it.queue.troubles.put_off, psprintf("was enqueued %s ago", age));
 		case Rule::unseen_dead_letters:
 			return problem(
 				psprintf("has %s that nobody has dealt with", counted(symptom.count, "dead letter")),
@@ -281,7 +290,7 @@ put_into_words(const ProblemSearch *search, const Case &it)
 						   "Fewer have succeeded since its counters began.", hint_for_retrying(it.queue.name));
 		case Rule::many_dead_letters:
 			return problem(psprintf("has %s", counted(symptom.count, "dead letter")),
-						   "None of them is new. They are kept for as long as dead_retention says.",
+						   "They stay until they are retried or deleted, unless dead_retention is set.",
 						   psprintf("queen.list_dead_causes(%s) groups their errors. Call queen.delete_dead, or %s.",
 									queue, remedy));
 	}

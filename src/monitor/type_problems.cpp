@@ -7,6 +7,8 @@
 
 #include <algorithm>
 
+#include "monitor/collection.h"
+#include "monitor/visible_errors.h"
 #include "server/calls/json.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
@@ -20,9 +22,6 @@ namespace
 {
 
 constexpr int max_named = 3;
-
-/* Jobs may well postpone themselves for a while, to wait for something. */
-constexpr int64 long_postponed = 10 * USECS_PER_MINUTE;
 
 struct TroubledType
 {
@@ -48,9 +47,12 @@ void
 examine(QueueTypes *queue, const TypeStats &stats, TimestampTz now)
 {
 	const core::JobHealth health = stats.figures.health(setting_failing_after * USECS_PER_SEC, now);
+	const auto error = [&] {
+		return pstrdup(may_see_errors(&stats.name.tenant, stats.name.queue) ? stats.error.headline
+																			: stats.error.error_class);
+	};
 	const auto add = [&](TroubledTypes *types, const core::Streak &streak) {
-		types->append(
-			{pstrdup(stats.name.type), pstrdup(stats.error_at >= streak.since ? stats.error.headline : ""), streak});
+		types->append({pstrdup(stats.name.type), stats.error_at >= streak.since ? error() : "", streak});
 	};
 
 	if (queue->name == nullptr)
@@ -69,7 +71,7 @@ examine(QueueTypes *queue, const TypeStats &stats, TimestampTz now)
 	if (stats.error_at > queue->error_at)
 	{
 		queue->error_at = stats.error_at;
-		queue->error = pstrdup(stats.error.headline);
+		queue->error = error();
 	}
 }
 
@@ -152,9 +154,7 @@ add_postponed(const QueueTypes *queue, TimestampTz now, LocalArray<Problem> *pro
 
 	problem->severity = now - problem->since >= long_postponed ? Severity::warning : Severity::notice;
 	problem->code = "postponed_jobs";
-	problem->hint = psprintf("Postponing uses up no attempt, so they never become dead letters. Find out what they "
-							 "wait for; queen.list_jobs(%s, 'scheduled') shows them.",
-							 quote_literal_cstr(queue->name));
+	problem->hint = hint_for_postponed(queue->name);
 }
 
 const char *

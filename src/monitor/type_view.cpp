@@ -3,6 +3,7 @@
  *
  * Raises. Locks: those of workqueue/stats/type_table.cpp. Runs in backends.
  */
+#include "monitor/visible_errors.h"
 #include "queue/queues.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
@@ -18,7 +19,7 @@ namespace
 {
 
 constexpr const char *health_names[] = {"ok", "failing", "postponed"};
-constexpr JsonField option_fields[] = {{"troubled", BOOLOID}};
+constexpr JsonField option_fields[] = {{"troubled", BOOLOID}, {"public", BOOLOID}};
 constexpr int bucket_count = std::size(core::duration_bounds);
 
 /* Of bigint or double precision. */
@@ -73,10 +74,12 @@ may_see_type(FunctionCallInfo fcinfo, const TypeName &name)
 }
 
 void
-put_type(FunctionCallInfo fcinfo, const TypeStats &stats, core::JobHealth health, TimestampTz now)
+put_type(FunctionCallInfo fcinfo, const TypeStats &stats, core::JobHealth health, bool is_public, TimestampTz now)
 {
 	const core::JobFigures &figures = stats.figures;
 	const core::Streak &streak = health == core::JobHealth::failing ? figures.failures : figures.postponements;
+	const bool has_text = *stats.error.headline != '\0' &&
+						  (is_public ? exposes_errors : may_see_errors)(&stats.name.tenant, stats.name.queue);
 	const auto text_cell = [](const char *text) { return Cell(*text != '\0' ? text : nullptr); };
 	const auto time_cell = [](TimestampTz time) { return null_if(time == 0, time); };
 
@@ -97,8 +100,8 @@ put_type(FunctionCallInfo fcinfo, const TypeStats &stats, core::JobHealth health
 					 percentile_cell(figures.runs, 0.99),
 					 time_cell(figures.last_completed_at),
 					 time_cell(stats.error_at),
-					 text_cell(stats.error.headline),
-					 text_cell(stats.error.cause),
+					 text_cell(has_text ? stats.error.headline : stats.error.error_class),
+					 text_cell(has_text ? stats.error.cause : stats.error.error_class),
 					 minutes_cell(figures, &core::JobMinute::completed, now),
 					 minutes_cell(figures, &core::JobMinute::failed, now),
 					 bounds_cell(),
@@ -120,10 +123,12 @@ queen_stat_job_types(PG_FUNCTION_ARGS)
 	const TimestampTz now = GetCurrentTimestamp();
 	const Oid install_id = own_install_id();
 	QueueRow only = {};
-	NullableDatum troubled;
+	NullableDatum options[lengthof(option_fields)];
+	const NullableDatum &troubled = options[0];
+	const NullableDatum &is_public = options[1];
 	TypeStats stats;
 
-	json_object_read(PG_ARGISNULL(1) ? nullptr : PG_GETARG_JSONB_P(1), "options", option_fields, &troubled, "option");
+	json_object_read(PG_ARGISNULL(1) ? nullptr : PG_GETARG_JSONB_P(1), "options", option_fields, options, "option");
 	if (has_argument(fcinfo, 0))
 		queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
 	InitMaterializedSRF(fcinfo, 0);
@@ -135,7 +140,7 @@ queen_stat_job_types(PG_FUNCTION_ARGS)
 		const core::JobHealth health = stats.figures.health(setting_failing_after * USECS_PER_SEC, now);
 
 		if ((health != core::JobHealth::ok || !DatumGetBool(troubled.value)) && may_see_type(fcinfo, stats.name))
-			with_row_context(per_row, [&] { put_type(fcinfo, stats, health, now); });
+			with_row_context(per_row, [&] { put_type(fcinfo, stats, health, DatumGetBool(is_public.value), now); });
 	}
 	return (Datum) 0;
 }

@@ -148,17 +148,6 @@ each_lane(const WorkStatePass *pass, Visit visit)
 	}
 }
 
-bool
-awaits_step(TupleTableSlot *slot)
-{
-	MessageRow row;
-
-	if (!slot_attisnull(slot, message_col_delivered_at + 1))
-		return false;
-	message_row_read(slot, &row);
-	return !row.nulls[message_col_awaited_step];
-}
-
 /* Look at a message that is hidden until a later time, and has been counted as in flight. */
 void
 note_in_flight(QueueGauges *gauges, TupleTableSlot *slot)

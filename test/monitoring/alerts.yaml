@@ -570,3 +570,22 @@ tests:
           - {labels: '{alertname="QueenConsumersAreBehind"}', value: 1}
           - {labels: '{alertname="QueenMessagesDie"}', value: 1}
       - {expr: *firing, eval_time: 24m, exp_samples: []}
+
+  - name: what waits forever, or was lost, has an alert until it is dismissed; a short pause has none
+    interval: 1m
+    input_series:
+      - *listed
+      - {series: 'queen_problem_open{queue="a", code="many_dead_letters", severity="warning"}', values: '1x20 0x20'}
+      - {series: 'queen_problem_open{queue="b", code="paused", severity="warning"}', values: '1x20 0x20'}
+      - {series: 'queen_problem_open{queue="e", code="postponed_jobs", severity="warning"}', values: '1x20 0x20'}
+      - {series: 'queen_problem_open{queue="c", code="paused", severity="notice"}', values: '1x40'}
+      - {series: 'queen_problem_open{queue="d", consumer_group="billing", code="unread_deleted", severity="warning"}', values: '1x20 0x20'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QueenDeadLettersPileUp"}', value: 1}
+          - {labels: '{alertname="QueenJobsKeepWaiting"}', value: 1}
+          - {labels: '{alertname="QueenPausedWorkPilesUp"}', value: 1}
+          - {labels: '{alertname="QueenUnreadEventsWereDeleted"}', value: 1}
+      - {expr: *firing, eval_time: 24m, exp_samples: []}

@@ -128,7 +128,7 @@ advance_clock(16 * 60);
 like(collected(), qr/warning open_transaction jobs/, 'a transaction that does not end');
 $worker->query_safe('COMMIT');
 advance_clock(31);    # their timeouts were failures
-is(collected(), 'notice many_dead_letters jobs', 'dead letters cease to be new');
+is(collected(), 'warning many_dead_letters jobs', 'dead letters cease to be new');
 like(text_of('many_dead_letters'), qr/has 1,000 dead letters/, '... and are counted');
 $sql->(q{SELECT queen.drop_queue('jobs'), queen.enqueue('brief', '1', ttl => '1 min')});
 advance_clock(120);

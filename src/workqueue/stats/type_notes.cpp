@@ -75,6 +75,7 @@ set_error(TypeError *to, std::string_view error)
 
 	copy_text(to->headline, core::error_headlines(error).main);
 	copy_text(to->cause, {cause.data, cause.size});
+	copy_text(to->error_class, core::error_class(error));
 }
 
 /* The hint is wrong while two types share it, so a few of the latest are searched, too. A type may be there twice. */

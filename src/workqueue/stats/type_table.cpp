@@ -256,7 +256,7 @@ is_sound(const TypeStats &stats)
 	return OidIsValid(stats.name.key.database) && is_whole(stats.figures.waits) && is_whole(stats.figures.runs) &&
 		   is_begun(stats.figures.failures) && is_begun(stats.figures.postponements) &&
 		   stats.figures.minutes_turned >= 0 && is_text(stats.name.queue) && is_text(stats.name.type) &&
-		   is_text(stats.error.headline) && is_text(stats.error.cause);
+		   is_text(stats.error.headline) && is_text(stats.error.cause) && is_text(stats.error.error_class);
 }
 
 bool

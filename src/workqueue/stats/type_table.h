@@ -8,6 +8,7 @@
 #define QUEEN_WORKQUEUE_STATS_TYPE_TABLE_H
 
 #include "core/error_cause.h"
+#include "core/error_class.h"
 #include "core/job_figures.h"
 #include "core/types.h"
 #include "message/type_header.h"
@@ -43,6 +44,7 @@ struct TypeError
 {
 	char headline[256];
 	char cause[core::ErrorCause::capacity + 1];
+	char error_class[core::max_error_class_size + 1];
 };
 
 struct TypeStats
