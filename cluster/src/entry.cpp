@@ -106,8 +106,7 @@ try_adding(NodeCall call, CallResult *result)
 	ErrorData *error = node_call(call, result);
 
 	if (error != nullptr && error->sqlerrcode != errcode_wrong_node &&
-		error->sqlerrcode != ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION &&
-		!is_outdated(error))
+		error->sqlerrcode != ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION && !is_outdated(error))
 		raise_error(error);
 	return error == nullptr;
 }
@@ -205,8 +204,7 @@ try_taking(NodeCall call, NullableDatum *arguments, CallResult *result)
 		{
 			const int code = error->sqlerrcode;
 
-			if (code == errcode_unknown_on_node || is_outdated(error) ||
-				code == ERRCODE_READ_ONLY_SQL_TRANSACTION)
+			if (code == errcode_unknown_on_node || is_outdated(error) || code == ERRCODE_READ_ONLY_SQL_TRANSACTION)
 				return false;
 			if (ERRCODE_TO_CATEGORY(code) != ERRCODE_CONNECTION_EXCEPTION || count == 1)
 				raise_error(error);

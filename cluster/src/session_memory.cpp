@@ -20,7 +20,7 @@ namespace
 /* sql/30_map.sql says what they mean */
 constexpr const char *const topics[] = {"owner",	  "epoch",		 "away_until",	 "map_read_at", "next_node",
 										"introduced", "least_epoch", "silent_until", "has_version", "skipped_in",
-										"logged_at",  "streak",		 "taken_at", "refusal"};
+										"logged_at",  "streak",		 "taken_at",	 "refusal"};
 static_assert(lengthof(topics) == (Size) Topic::count);
 
 struct Cell

@@ -428,8 +428,9 @@ filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at)
 	else if (filter.vars != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("vars cannot be used without matching"),
 						errhint("Pass a predicate that uses the variables, such as $.customer == $id.")));
-	filter.needs_plaintext = at.everything_hint != nullptr && jsonb_member(filter.containing, codec_member) == nullptr &&
-							 (filter.containing != nullptr || (filter.matching != nullptr && reads_message(filter.matching)));
+	filter.needs_plaintext =
+		at.everything_hint != nullptr && jsonb_member(filter.containing, codec_member) == nullptr &&
+		(filter.containing != nullptr || (filter.matching != nullptr && reads_message(filter.matching)));
 	if (filter.is_given)
 		filter.per_message = AllocSetContextCreate(CurrentMemoryContext, "queen filter", ALLOCSET_DEFAULT_SIZES);
 	return filter;

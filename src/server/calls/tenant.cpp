@@ -153,9 +153,9 @@ role_without_chosen_tenant()
 
 	if (last.transaction != transaction || last.outer != outer || last.session != session)
 		last = {transaction, outer, session,
-				was_granted_choice(outer)						? outer
+				was_granted_choice(outer)						  ? outer
 				: session != outer && was_granted_choice(session) ? session
-																: InvalidOid};
+																  : InvalidOid};
 	return last.granted;
 }
 
