@@ -1,4 +1,4 @@
-# The retries that a handler gives its queue or group.
+# What a handler does unless it is told otherwise.
 # tier: more
 use strict;
 use warnings;
@@ -26,21 +26,26 @@ send_failing('jobs');
 sql('CREATE ROLE modest LOGIN; SELECT queen.grant_handlers(r), queen.grant_consumer(r) FROM text($$modest$$) r');
 sql_as('modest', declaration('jobs', '{}'));
 await(q{count(*) = 2 FROM queen.list_jobs('jobs', 'retrying') WHERE attempts >= 5});
-is(attempts("'jobs'"), '25|library', 'jobs outlive their fifth attempt');
+is(attempts("'jobs'"), '25|server', 'jobs outlive their fifth attempt');
 sql(q{SELECT queen.configure('jobs', '{"max_delivery_attempts": 3}')});
 is(attempts("'jobs'"), '3|admin', "an admin's option prevails");
 
-sql(q{SELECT queen.subscribe('log', 'other')});
 sql_as('modest', declaration('log', '{}'));
-is(attempts("'log', 'g'") . ' ' . attempts("'log', 'other'"), '"unlimited"|library 5|server', "in a log, the handler's group waits at a failure, and no other");
-is(sql_as('modest', join(';', (declaration('log', '{"retries": "standard"}')) x 2)), "t\nf", 'other retries are a change, once');
-is(attempts("'log', 'g'"), '1000|library', 'and then the group gives up');
+is(sql_as('modest', declaration('log', qq{{"retries": "$_"}})) . attempts("'log', 'g'"), 'f"unlimited"|server', "the retries $_ change nothing")
+	for qw(queue standard unlimited);
+sql(q{SELECT queen.configure('log', '{"retry_delay": "1 h"}'); SELECT queen.push_bytes('log', 'no JSON')});
+send_to('log', 1);
+await(q{reason = 'retry delay' AND error ~ 'has bytes' FROM queen.list_blocked('log')});
+is(effects('log') . sql(q{SELECT count(*) FROM queen.search_dead('log')}), 0, 'a partition waits at an event that its handler cannot read');
 like(error_as('app', declaration('own', '{"retries": "unlimited"}')), qr/22023: unlimited retries are only for a log/, 'jobs cannot wait for good');
 
 sql_as('modest', declaration('later', '{}'));
 send_to('later', 1);
 await_effects('later', 1);
-is(attempts("'later'"), '25|library', 'a queue that is created after its handler gets them too');
+
+send_to('later', '2, "do": "SELECT setseed(0.5)"', '3, "see": "random()"');
+my $predicted = sql(q{DO 'BEGIN PERFORM setseed(0.5); END'; SELECT random()});
+like(await_effects('later', 3), qr/^1 2 3=(?!\Q$predicted\E$)/, "a call's random() does not follow from an earlier call's seed");
 
 is(sql_as('modest', declaration('jobs', '{"defaults": "1.4"}')), 'f', 'the option "defaults" changes nothing');
 like(error_as('app', declaration('own', '{"defaults": "1.3"}')), qr/22023: invalid value for option "defaults": "1.3"/, 'and has no other value');

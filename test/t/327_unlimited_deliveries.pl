@@ -1,4 +1,4 @@
-# With unlimited deliveries, a partition waits at a failing message until it succeeds or is skipped.
+# A partition waits at a failing message until it succeeds or is skipped.
 # tier: more
 use strict;
 use warnings;
@@ -17,7 +17,7 @@ sub pop_as { return "SELECT $_[1] FROM queen.pop('$_[0]', '${\($_[2] // 'default
 sub dead_count { return sql("SELECT count(*) FROM queen.search_dead('$_[0]')"); }
 sub blocked { return sql("SELECT $_[1] FROM queen.list_blocked('$_[0]')"); }
 sub option { return sql("SELECT value, source FROM queen.list_options($_[0]) WHERE name ^@ 'max_deliver'"); }
-sub declaration { return qq{SELECT queen.worker_declare(NULL, '{"sources": [$_[0]], "defaults": "unlimited"}')}; }
+sub declaration { return qq{SELECT queen.worker_declare(NULL, '{"sources": [$_[0]], "defaults": $_[1]}')}; }
 
 # Through an export, since no call can set the count.
 sub copy_with_attempts
@@ -61,16 +61,25 @@ is(blocked('killer', q{blocked_until - clock_timestamp() BETWEEN '3 h' AND '4 h'
 is(sql(q{SELECT queen.retry_blocked('killer', 'default'); SELECT d ->> 'after_crash', d ->> 'alone_ms' IS NOT NULL
 	FROM json_array_elements(queen.worker_take(NULL, '{killer}', '{default}') -> 'deliveries') d}), "1\ntrue|t", 'it can be ended, and the message still runs alone');
 
+create('often', ', "retry_delay": 0');
+is(join(',', map { advance_clock(31); sql(pop_as('often', 'attempt')) } 1 .. 7), '1,2,3,4,5,6,', 'even without a retry delay, a killer comes more rarely');
+advance_clock(1);
+is(sql(pop_as('often', 'attempt')), 7, 'after 32 seconds');
+is(join(',', map { advance_clock($_); sql(pop_as('often', 'attempt')) } 31 + 32, 32), ',8', 'and then after 64');
+
+# What workers of 1.4 stored is written as a dump would.
 sql(q{CREATE ROLE modest LOGIN; SELECT queen.grant_consumer('modest'); SELECT queen.create_queue('shared', options => '{"retry_delay": 0}'), queen.create_queue('jobs', 'work');
-	SELECT queen.push('shared', '1')});
-sql_as('modest', declaration('{"queue": "shared", "group": "patient"}, {"queue": "jobs"}'));
-sql(join('', map { pop_as('shared', 'queen.nack(lease)', $_) x 7 } 'patient', 'hasty'));
-is(sql(q{SELECT consumer_group FROM queen.search_dead('shared')}), 'hasty', 'a consumer can choose it for its own group');
-is(option("'jobs'"), '25|library', 'a work queue gets the standard retries');
-sql(q{SELECT queen.worker_declare(NULL, '{"defaults": "standard",
-	"sources": [{"queue": "shared", "group": "own", "defaults": "unlimited"}, {"queue": "shared", "group": "next"}]}')});
-is(option("'shared', 'own'") . ' ' . option("'shared', 'next'"), '"unlimited"|library 1000|library', "a source's own defaults prevail");
-like(error_as('modest', declaration('{"queue": "old", "group": "patient"}')), qr/WARNING.*gives up on a message after 5 deliveries/, "it is warned if the queue's option prevails");
+	SELECT queen.push('shared', '1'), queen.subscribe('shared', 'plain'), queen.subscribe('shared', 'stored');
+	UPDATE queen.log_groups SET library_defaults = '{"max_deliveries": 1000, "retry_delay_base": 1000000, "retry_delay_max": 300000000, "retry_jitter": 20}' WHERE name = 'stored'});
+is(option("'shared', 'stored'"), '"unlimited"|server', 'the limit that older workers have stored yields');
+sql_as('modest', declaration('{"queue": "shared", "group": "hasty"}, {"queue": "jobs"}', '{"log": {"max_deliveries": 5}, "work": {"max_delivery_attempts": 10}}'));
+sql(join('', map { pop_as('shared', 'queen.nack(lease)', $_) x 7 } 'plain', 'hasty'));
+is(sql(q{SELECT consumer_group FROM queen.search_dead('shared')}), 'hasty', 'a group waits, unless its framework has chosen a limit');
+sql_as('modest', declaration('{"queue": "shared", "group": "hasty"}, {"queue": "jobs"}', $_)) for '"standard"', '"unlimited"', 'null';
+is(option("'shared', 'hasty'") . ' ' . option("'jobs'"), '5|library 10|library', 'a worker that names no retries changes none');
+sql(q{SELECT queen.worker_declare(NULL, '{"defaults": {"log": {"max_deliveries": 3}},
+	"sources": [{"queue": "shared", "group": "own", "defaults": {"log": {"max_deliveries": 4}}}, {"queue": "shared", "group": "next"}]}')});
+is(option("'shared', 'own'") . ' ' . option("'shared', 'next'"), '4|library 3|library', "a source's own defaults prevail");
 
 declare('log', queue => '"max_deliveries": "unlimited", "retry_delay": "1 h"');
 sql('CREATE SEQUENCE tries; GRANT ALL ON tries TO app');

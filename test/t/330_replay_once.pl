@@ -13,13 +13,14 @@ use Test::More;
 my $node = with_clock(sub { new_node('replay', settings => clock_settings() . "queen.maintain_interval = 0\n") });
 use_database($node, 'postgres');
 
-sub retry { return sql("SELECT queen.retry_dead('$_[0]', before => 'infinity')") }
-sub seek_to { sql("SELECT queen.seek('$_[0]', 'g', $_[1])") }
+sub retry { return sql("SELECT queen.retry_dead('$_[0]', before => 'infinity', out_of_order => true)") }
+sub seek_to { sql("SELECT queen.seek('$_[0]', 'g', $_[1], 'ann')") }
 
 sub batches
 {
 	my ($queue, $group) = @_;
 
+	sql("SELECT queen.subscribe('$queue', '$group')");
 	return join(' ', grep { $_ ne '' } map { sql("SELECT string_agg(message::text, ' ') FROM queen.pop('$queue', '$group', 100, auto_ack => true)") } 1 .. 4);
 }
 
@@ -74,7 +75,7 @@ is(drain('twice'), '2 100', 'the first copy stands in for an original that prece
 sql(q{SELECT queen.subscribe('all', 'h'); SELECT send('all', '{1, 100, 2}')});
 drain('all', failing => 100);
 drain('all', group => 'h');
-sql(q{BEGIN; SELECT send('all', '{3}'); SELECT queen.retry_dead('all', before => 'infinity', to_group_only => false); SELECT send('all', '{4}'); COMMIT});
+sql(q{BEGIN; SELECT send('all', '{3}'); SELECT queen.retry_dead('all', before => 'infinity', to_group_only => false, out_of_order => true); SELECT send('all', '{4}'); COMMIT});
 is(drain('all', group => 'h'), '3 100 4', 'a copy for all groups reaches those that had the original');
 is(batches('all', 'new'), '1 100 2 3 4', 'a new group passes it over, in the middle of a segment');
 seek_to('all', 0);
@@ -96,12 +97,12 @@ is(sql(q{SELECT lease AS l FROM queen.pop('skip', 'g', 100) LIMIT 1 \gset
 	SELECT queen.ack(:'l', 5), queen.nack(:'l', dead => true)}) . ' ' . letters('skip'), '2|dead g:6', 'a lease that follows a copy counts only its own messages');
 
 sales('together');
-sql(q{BEGIN; SELECT queen.retry_dead('together', before => 'infinity'); SELECT queen.seek('together', 'g', 0); COMMIT});
+sql(q{BEGIN; SELECT queen.retry_dead('together', before => 'infinity', out_of_order => true); SELECT queen.seek('together', 'g', 0); COMMIT});
 is(drain('together'), '1 100 2', 'a retry and a seek may share a transaction');
 
 sales('race');
 my ($first, $second) = (background($node), background($node));
-$first->query_safe(q{SET client_min_messages = error; BEGIN; SELECT queen.retry_dead('race', before => 'infinity')});
+$first->query_safe(q{BEGIN; SELECT queen.retry_dead('race', before => 'infinity', out_of_order => true)});
 $second->query_until(qr/begun/, qq{\\echo begun\nSELECT queen.seek('race', 'g', 0);\n});
 ok($node->poll_query_until('postgres', q{SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted)}),
 	'a seek waits for a retry that has not committed');

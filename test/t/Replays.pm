@@ -22,6 +22,7 @@ sub use_database
 			got integer[] := '{}';
 			m queen.message;
 		BEGIN
+			PERFORM queen.subscribe(queue, of_group);
 			WHILE cardinality(got) < most LOOP
 				SELECT * INTO m FROM queen.pop(queue, of_group);
 				EXIT WHEN NOT FOUND;
