@@ -68,17 +68,24 @@ $$;
 -- What the last take() took.
 CREATE TABLE taken (ordinality bigint, LIKE queen.message);
 
--- Take messages for an hour and keep them; answer them in the order in which they came.
+-- Has the log groups, but not this one?
+CREATE FUNCTION lacks_group(queue text, consumer_group text) RETURNS boolean LANGUAGE sql SECURITY DEFINER AS $$
+	SELECT bool_and(g.name <> consumer_group) FROM queen.log_groups g JOIN queen.queues q USING (queue_id)
+	WHERE q.name = queue AND q.tenant = coalesce(nullif(current_setting('queen.tenant'), ''), '00000000-0000-0000-0000-000000000000')::uuid
+$$;
+
+-- Take messages for an hour and keep them; answer them in the order in which they came. Subscribes where a pop would not.
 CREATE FUNCTION take(queue text, consumer_group text DEFAULT 'default', max_messages integer DEFAULT 1,
 	only_partition text DEFAULT NULL, max_partitions integer DEFAULT 1, auto_ack boolean DEFAULT false)
 RETURNS TABLE (partition text, msg_offset bigint, message jsonb, attempt integer) LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 BEGIN
+	PERFORM queen.subscribe(take.queue, take.consumer_group) WHERE lacks_group(take.queue, take.consumer_group);
 	DELETE FROM taken;
 	INSERT INTO taken
 	SELECT m.ordinality, m.queue, m.partition, m.msg_offset, m.message_id, m.message, m.payload, m.headers, m.enqueued_at,
 		m.attempt, m.consumer_group, m.lease, m.lease_until
-	FROM queen.pop(take.queue, take.consumer_group, take.max_messages, take.only_partition, take.max_partitions,
+	FROM queen.pop(take.queue, take.consumer_group, take.max_messages, queen.optional(take.only_partition), take.max_partitions,
 		CASE WHEN NOT take.auto_ack THEN interval '1 hour' END, take.auto_ack) WITH ORDINALITY m;
 	RETURN QUERY SELECT t.partition, t.msg_offset, t.message, t.attempt FROM taken t ORDER BY t.ordinality;
 END
