@@ -183,6 +183,7 @@ def split_arguments(signature: str) -> list[str]:
 
 def shortened(text: str) -> str:
     """A declaration without the cast of its default, and with the short names of types."""
+    text = re.sub(r"(queen\.)?optional\((NULL.*)\)$", r"\2", text)
     text = re.sub(r"::[a-z \[\]]+$", "", text)
     return text.replace("timestamp with time zone", "timestamptz").replace("double precision", "float8")
 

@@ -54,7 +54,7 @@ QUEEN_FUNCTION(queen_retry_blocked)
 Datum
 queen_retry_blocked(PG_FUNCTION_ARGS)
 {
-	constexpr JsonField option_fields[] = {{"partition", TEXTOID}};
+	constexpr JsonField option_fields[] = {{"partition", TEXTOID, true}};
 	NullableDatum partition;
 	CursorMoves moves;
 	PartitionWalk walk;

@@ -6,6 +6,7 @@
 #include "jobs/choice.h"
 
 #include "server/calls/call_site.h"
+#include "server/calls/clipping.h"
 #include "workqueue/put/put.h"
 
 namespace queen
@@ -65,7 +66,7 @@ job_states_argument(FunctionCallInfo fcinfo, int argno)
 	}
 	if (!is_valid)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid state \"%s\"", given),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid state \"%s\"", excerpt(given)),
 				 errhint("Valid states are scheduled, ready, running, retrying, waiting, dead, completed, cancelled, "
 						 "expired, and replaced. Separate several with commas.")));
 	return states;

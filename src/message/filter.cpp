@@ -61,9 +61,10 @@ void
 check_object(Jsonb *value, const char *what)
 {
 	if (value != nullptr && !JB_ROOT_IS_OBJECT(value))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%s must be a JSON object, not %s", what, JsonbToCString(nullptr, &value->root, 0)),
-						errhint("Pass an object such as {\"customer\": 42}.")));
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("%s must be a JSON object, not %s", what, excerpt(JsonbToCString(nullptr, &value->root, 0))),
+				 errhint("Pass an object such as {\"customer\": 42}.")));
 }
 
 /* Every object contains the empty one, so that would select everything. */
@@ -180,10 +181,11 @@ check_predicate(const Filter *filter)
 	const JsonbValue *result = evaluate(filter, jsonb_parse("{}"), filter->vars);
 
 	if (result == nullptr || (result->type != jbvBool && result->type != jbvNull))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("matching must be a predicate, not %s",
-							   DatumGetCString(DirectFunctionCall1(jsonpath_out, PointerGetDatum(filter->matching)))),
-						errhint("Write a comparison such as $.customer == 42, or wrap the path in exists().")));
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("matching must be a predicate, not %s",
+						excerpt(DatumGetCString(DirectFunctionCall1(jsonpath_out, PointerGetDatum(filter->matching))))),
+				 errhint("Write a comparison such as $.customer == 42, or wrap the path in exists().")));
 }
 
 /* A redriven message has a new id, and earlier ones in its headers. */

@@ -19,6 +19,15 @@ clipped_length(const char *data, int size, int limit)
 						: pg_encoding_mbcliplen(encoding == PG_SQL_ASCII ? PG_UTF8 : encoding, data, size, limit);
 }
 
+/* As much of a value as an error message shows. */
+inline const char *
+excerpt(const char *value)
+{
+	const int size = (int) strlen(value);
+
+	return size <= 64 ? value : psprintf("%.*s...", clipped_length(value, size, 64), value);
+}
+
 } // namespace queen
 
 #endif

@@ -188,6 +188,9 @@ json_field_value(JsonbValue *value, const JsonField &field, const char *what)
 		error->hint = pstrdup(hint_for(field.type));
 	};
 
+	if (result.isnull && field.is_filter)
+		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("%s \"%s\" must not be null", what, field.name),
+						errhint("Skip the call if there is no value. If you mean no restriction, omit the %s.", what)));
 	if (!result.isnull && field.type == JSONBOID)
 		result.value = JsonbPGetDatum(JsonbValueToJsonb(value));
 	else if (!result.isnull)
@@ -243,9 +246,9 @@ json_option_choice(NullableDatum option, const char *name, std::initializer_list
 			return (int) (&word - words.begin());
 		valid = psprintf("%s%s\"%s\"", valid, *valid == '\0' ? "" : &word + 1 == words.end() ? " and " : ", ", word);
 	}
-	ereport(ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value for option \"%s\": \"%s\"", name, value),
-			 errhint("Valid values are %s.", valid)));
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("invalid value for option \"%s\": \"%s\"", name, excerpt(value)),
+					errhint("Valid values are %s.", valid)));
 	pg_unreachable();
 }
 

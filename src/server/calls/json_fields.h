@@ -15,7 +15,8 @@ namespace queen
 struct JsonField
 {
 	const char *name;
-	Oid type; /* jsonb, text, boolean, integer, bigint, uuid, interval, timestamptz or bytea */
+	Oid type;				/* jsonb, text, boolean, integer, bigint, uuid, interval, timestamptz or bytea */
+	bool is_filter = false; /* omitting it widens a change or a grant, so a JSON null raises 22004 */
 };
 
 /*
