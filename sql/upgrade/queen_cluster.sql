@@ -56,7 +56,8 @@ DROP FUNCTION pg_temp.run_outside_extension(text);
 -- CREATE OR REPLACE cannot change arguments or a result, so some calls and their row types make way for their successors.
 DO $$
 DECLARE
-	changed CONSTANT text := '^((call_|send_|all_)?pg_stat_queen_(queues|groups|limits)(_row)?|(call_|send_|all_|route_)?(search|retry|delete)_dead|send_version)$';
+	changed CONSTANT text := '^((call_|send_|all_)?pg_stat_queen_(queues|groups|limits)(_row)?|send_version|cut_page|check_job|check_push_many|'
+		'(call_|send_|all_|route_)?((search|retry|delete)_dead|seek|seek_to_time|push_many|enqueue(_bytes|_array|_outbox)?))$';
 	member record;
 BEGIN
 	FOR member IN

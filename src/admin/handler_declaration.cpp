@@ -33,7 +33,7 @@ enum Option : int
 };
 
 constexpr JsonField handler_option_fields[option_count] = {
-	{"workers", INT4OID}, {"max_messages", INT4OID}, {"timeout", INTERVALOID}, {"role", TEXTOID},
+	{"workers", INT4OID}, {"max_messages", INT4OID}, {"timeout", INTERVALOID}, {"role", TEXTOID, true},
 	{"start", TEXTOID},	  {"defaults", TEXTOID},	 {"retries", TEXTOID}};
 
 constexpr int32 max_workers = 1000;

@@ -351,7 +351,7 @@ QUEEN_FUNCTION(queen_backfill)
 Datum
 queen_backfill(PG_FUNCTION_ARGS)
 {
-	constexpr JsonField fields[] = {{"consumer_group", TEXTOID}, {"resume", BOOLOID}};
+	constexpr JsonField fields[] = {{"consumer_group", TEXTOID, true}, {"resume", BOOLOID}};
 	NullableDatum options[lengthof(fields)];
 	Backfill backfill = {fcinfo};
 	const int64 run = GetCurrentTimestamp();

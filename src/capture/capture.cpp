@@ -177,9 +177,12 @@ capture_function()
 void
 capture_read_options(Capture *capture, Jsonb *options)
 {
-	static constexpr JsonField fields[] = {{"operations", JSONBOID},   {"columns", JSONBOID},
-										   {"partition_by", JSONBOID}, {"partitions", INT4OID},
-										   {"old", BOOLOID},		   {"truncate_event", BOOLOID}};
+	static constexpr JsonField fields[] = {{"operations", JSONBOID, true},
+										   {"columns", JSONBOID, true},
+										   {"partition_by", JSONBOID},
+										   {"partitions", INT4OID},
+										   {"old", BOOLOID},
+										   {"truncate_event", BOOLOID}};
 	NullableDatum values[lengthof(fields)];
 	const auto &[operations, columns, partition_by, partitions, old, truncate_event] = values;
 
