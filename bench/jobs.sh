@@ -60,8 +60,8 @@ drop() { PGDATABASE=$home execute "DROP DATABASE $1 (FORCE)"; }
 pick='\set n random(1, 900)'
 script get "$pick" "SELECT j.* FROM picks p, queen.get_job('jobs', p.message_id) j WHERE n = :n;"
 script cancel "$pick" 'BEGIN;' "SELECT queen.cancel_job('jobs', message_id) FROM picks WHERE n = :n;" 'ROLLBACK;'
-script first_page "SELECT * FROM queen.list_jobs('jobs', :state);"
-script any_page "$pick" "SELECT j.* FROM picks p, queen.list_jobs('jobs', :state, after => p.resume_after) j WHERE n = :n;"
+script first_page "SELECT * FROM queen.list_jobs('jobs', :state, max_rows => 100);"
+script any_page "$pick" "SELECT j.* FROM picks p, queen.list_jobs('jobs', :state, max_rows => 100, after => p.resume_after) j WHERE n = :n;"
 script search "SELECT * FROM queen.list_jobs('jobs', containing => '{\"order\": 0}');"
 script scan "SELECT * FROM plain WHERE message @> '{\"order\": 0}';"
 
@@ -152,7 +152,7 @@ SQL
 beside() {
 	local looker
 	execute "SELECT queen.configure('jobs', '{\"keep_finished\": \"off\"}')"
-	script look "SELECT * FROM queen.list_jobs('jobs');" "SELECT * FROM queen.list_jobs('jobs', 'running');" \
+	script look "SELECT * FROM queen.list_jobs('jobs', max_rows => 100);" "SELECT * FROM queen.list_jobs('jobs', 'running', max_rows => 100);" \
 		"SELECT * FROM queen.list_jobs('jobs', containing => '{\"order\": 0}', max_examined => 10000);"
 	forget
 	for _ in $(seq "$reps"); do

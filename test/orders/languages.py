@@ -13,7 +13,7 @@ from subjects import SUBJECTS, conda_python
 from trial import Failure
 from versions import need
 
-import psycopg2
+import psycopg2.errors
 
 ROLE = "shop"
 RAILS = {"SHOP_DATABASE": "app", "RAILS_ENV": "production",
@@ -141,7 +141,10 @@ class SqlHandler(Application):
         return []
 
     def send(self, verb: str, order: int) -> str:
-        return self.run({"place": "queen.enqueue(", "approve": "queen.signal_by_key("}[verb], order)
+        try:
+            return self.run({"place": "queen.enqueue(", "approve": "queen.signal_by_key("}[verb], order)
+        except psycopg2.errors.UndefinedObject:
+            return "absent"
 
     def disconnect(self) -> None:
         if self.conn:

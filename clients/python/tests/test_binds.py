@@ -1,12 +1,12 @@
 """Sessions of SQLAlchemy that have a transaction for each of several engines."""
 
+from contextlib import suppress
+
 import pytest
 import sqlalchemy
 from sqlalchemy import orm
 
 import pg_queen
-
-pytestmark = pytest.mark.filterwarnings("error::pg_queen.TransactionWarning")
 
 
 def engine(url="postgresql+psycopg2://", **options):
@@ -40,17 +40,33 @@ def test_a_job_joins_the_bind_that_has_the_data(has_default, flushes, q, model):
     assert q.messages() == ["commit"]
 
 
+@pytest.mark.parametrize("writes_first", [True, False])
 @pytest.mark.parametrize("url", ["postgresql+psycopg2:///postgres", "sqlite://"])
-def test_data_in_another_database_is_warned_of(url, q, model):
-    with orm.Session(engine(), binds={model: engine(url)}) as session:
-        session.add(model(n=1))
-        with pytest.raises(pg_queen.TransactionWarning, match="its other bind"):
-            pg_queen.enqueue(session, q.name, 1)
-        session.rollback()
-        pg_queen.enqueue(session, q.name, 1)
-        session.add(model(n=1))
-        with pytest.raises(pg_queen.TransactionWarning):
-            session.commit()
+def test_a_job_follows_the_commit_of_data_in_another_database(url, writes_first, q, model):
+    data, seen = engine(url), []
+
+    @sqlalchemy.event.listens_for(data, "commit")
+    def fail_at_first(conn):
+        seen.append(q.messages())
+        if len(seen) <= 10:  # the session's own order is random
+            raise OSError
+
+    @sqlalchemy.event.listens_for(data, "connect")
+    def create_table(conn, _):
+        conn.cursor().execute(f"CREATE TEMP TABLE {model.__tablename__} (n int)")
+
+    q.create()
+    with orm.Session(engine(), binds={model: data}) as session:
+        for n in range(11):
+            if writes_first:
+                session.add(model(n=n))
+            pg_queen.enqueue(session, q.name, n)
+            if not writes_first:
+                session.add(model(n=n))
+            with suppress(OSError):
+                session.commit()
+            session.close()
+    assert (seen, q.messages()) == ([[]] * 11, [10])
 
 
 def test_a_session_with_a_replica_sends_to_its_primary(q, model):

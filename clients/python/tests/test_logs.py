@@ -1,7 +1,9 @@
 import threading
 from collections import defaultdict
+from contextlib import suppress
 
 import psycopg
+import pytest
 from support import PATIENCE, Reports, until
 
 import pg_queen
@@ -89,7 +91,12 @@ def test_a_postponed_partition_frees_its_slot_and_stays_postponed_after_a_stop(d
 def test_only_the_culprit_of_a_failed_batch_dies(db, q, jobs, drain):
     done = []
 
-    @jobs.consume_batch(q.name, decode=int)
+    def decode(message):
+        if message == "five":
+            raise Fail("no number")
+        return message
+
+    @jobs.consume_batch(q.name, decode=decode)
     def handle(messages):
         if any(message.message == 3 for message in messages):
             raise Fail("three")
@@ -133,6 +140,23 @@ def test_ack_in_the_transaction_makes_each_effect_happen_once(db, q, table, jobs
     drain()
     assert db.execute(f"SELECT array_agg(n ORDER BY n) FROM {table}").fetchone()[0] == [0, 1, 2, 3, 4]
     assert q.lag() == 0
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_an_ack_whose_commit_fails_does_not_count(db, q, table, jobs, drain, is_batch):
+    q.create("log", retry_delay="1 hour")
+    db.execute(f"ALTER TABLE {table} ADD UNIQUE (n) DEFERRABLE INITIALLY DEFERRED")
+
+    def handle(given):
+        with suppress(psycopg.Error), psycopg.connect() as conn:
+            for message in given if is_batch else [given]:
+                conn.execute(f"INSERT INTO {table} VALUES (%s)", [message.message])
+            message.ack(conn)
+
+    (jobs.consume_batch if is_batch else jobs.consume)(q.name)(handle)
+    pg_queen.push_many(db, q.name, [1, 1, 2])
+    drain()
+    assert (db.execute(f"TABLE {table}").fetchall(), q.lag()) == ([(1,)], 2)
 
 
 def test_a_lost_partition_is_not_started_again_while_its_handler_runs(db, q, jobs, start):

@@ -175,3 +175,22 @@ def test_a_shortened_stack_keeps_the_cause_of_a_dead_letter(q, db):
     db.execute("SELECT queen.fail(message_id, receipt, %s) FROM queen.dequeue(%s)", [error, q.name])
     causes = db.execute("SELECT cause FROM queen.search_dead(%s)", [q.name]).fetchall()
     assert causes == [("ZeroDivisionError: division by zero",)]
+
+
+def test_a_dedup_window_outlasts_its_job(db, q, jobs, drain):
+    seen = []
+    jobs.work(q.name)(lambda job: seen.append(job.message))
+    for _ in range(2):
+        pg_queen.enqueue(db, q.name, 1, dedup_key="1", dedup_window=3600)
+        pg_queen.enqueue_many(db, q.name, [pg_queen.NewJob(2, dedup_key="2")], dedup_window=3600)
+        pg_queen.enqueue_many(db, q.name, [pg_queen.NewJob(3, dedup_key="3", dedup_window=3600), 4])
+        drain()
+    assert sorted(seen) == [1, 2, 3, 4, 4]
+
+
+def test_a_dedup_window_prevails_over_that_of_a_log(db, q):
+    q.create("log", dedup_window=0)
+    messages = [pg_queen.NewMessage(1, dedup_key="1")]
+    for _ in range(2):
+        pg_queen.push_many(db, q.name, messages, dedup_window=3600)
+    assert q.column("SELECT message FROM queen.peek(%s)") == [1]

@@ -168,7 +168,7 @@ def test_a_worker_takes_its_connections_from_a_function_in_any_isolation(db, q, 
 
 
 def test_a_worker_deletes_the_cron_rules_that_its_app_no_longer_has(db, q, jobs, drain):
-    earlier, neighbour = pg_queen.App(), pg_queen.App()
+    earlier, neighbour = pg_queen.App(application="conftest"), pg_queen.App()
     for app in (earlier, jobs):
         app.work(q.name)(print)
         app.cron(q.name, "kept", "0 0 29 2 *", b"\0\xff", headers={"h": 1}, ttl=60)
@@ -181,6 +181,21 @@ def test_a_worker_deletes_the_cron_rules_that_its_app_no_longer_has(db, q, jobs,
     drain()
     assert q.column("SELECT timer_key FROM queen.list_cron_rules(%s)") == ["kept", "of an admin", "of another app"]
     assert q.column("SELECT payload FROM queen.list_jobs(%s) WHERE timer_key = 'kept'") == [b"\0\xff"]
+
+
+def test_a_worker_leaves_the_cron_rules_of_other_applications(db, q):
+    def run(module, *rules, **options):
+        app = eval("pg_queen.App(**options)", {"__name__": module, "pg_queen": pg_queen, "options": options})
+        app.work(q.name)(print)
+        for rule in rules:
+            app.cron(q.name, rule, "0 0 29 2 *")
+        pg_queen.Worker(app, burst=True).run()
+        return q.column("SELECT timer_key FROM queen.list_cron_rules(%s)")
+
+    pg_queen.declare_cron(db, q.name, "of 1.4", "0 0 29 2 *", headers={"declared_by": "pg_queen.App"})
+    assert run("billing", "nightly") == run("backfill") == ["nightly", "of 1.4"]
+    assert run("billing", "of 1.4") == ["of 1.4"]
+    assert run("moved", application="billing") == []
 
 
 def test_a_worker_names_the_queue_or_rule_that_is_invalid(q, jobs, drain):

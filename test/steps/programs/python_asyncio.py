@@ -249,7 +249,7 @@ async def place_order(job, session):
 
 @app.work("approve_order", transaction=Session)
 async def approve_order(job, session):
-    return await pg_queen.aio.signal_by_key(session, "approval", job.message, "approval", "ann")
+    return await pg_queen.aio.signal_by_key(session, "approval", job.message, "approval", "ann", missing_ok=True)
 
 
 @app.work("place_flow", transaction=Session)

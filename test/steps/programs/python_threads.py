@@ -229,7 +229,7 @@ def place_order(job, session):
 
 @app.work("approve_order", transaction=Session)
 def approve_order(job, session):
-    return pg_queen.signal_by_key(session, "approval", job.message, "approval", "ann")
+    return pg_queen.signal_by_key(session, "approval", job.message, "approval", "ann", missing_ok=True)
 
 
 @app.work("place_flow", transaction=Session)

@@ -102,6 +102,7 @@ class NewJob:
     name: str | None = None
     needs: Sequence[str] | None = None
     on_failure: OnFailure | None = None
+    dedup_window: Duration | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,7 +231,8 @@ _NO_IDS = Call("", [], _ids)
 
 _JOB_OPTIONS = (
     "key => %s::text, priority => %s::text, ttl => %s::text::interval, delay => %s::text::interval,"
-    " deliver_at => %s::text::timestamptz, on_duplicate => %s::text, max_attempts => %s::text::integer"
+    " deliver_at => %s::text::timestamptz, on_duplicate => %s::text, max_attempts => %s::text::integer,"
+    " dedup_window => %s::text::interval"
 )
 
 
@@ -243,6 +245,7 @@ def enqueue(
     deliver_at: datetime | None = None,
     key: str | None = None,
     dedup_key: str | None = None,
+    dedup_window: Duration | None = None,
     on_duplicate: OnDuplicate = "drop",
     ttl: Duration | None = None,
     max_attempts: int | None = None,
@@ -259,7 +262,7 @@ def enqueue(
         [
             *(to_name(queue), *_content(message, codec), to_headers(with_trace(headers)), to_name(dedup_key)),
             *(to_name(key), _priority(priority), interval(ttl), interval(delay), timestamp(deliver_at)),
-            *(_on_duplicate(on_duplicate), _attempts(max_attempts)),
+            *(_on_duplicate(on_duplicate), _attempts(max_attempts), interval(dedup_window)),
         ],
         _id,
         route=_TO_NODE_OF_QUEUE if _is_bound(headers, key, dedup_key, delay, deliver_at) else _TO_ANY_NODE,
@@ -275,6 +278,7 @@ def enqueue_many(
     delay: Duration | None = None,
     deliver_at: datetime | None = None,
     key: str | None = None,
+    dedup_window: Duration | None = None,
     on_duplicate: OnDuplicate = "drop",
     ttl: Duration | None = None,
     max_attempts: int | None = None,
@@ -300,6 +304,7 @@ def enqueue_many(
     if any(map(_needs_objects, special)):
         headers = with_trace(headers)
         shared = NewJob(None, priority, delay, deliver_at, key, None, on_duplicate, ttl, max_attempts, headers)
+        shared = replace(shared, dedup_window=dedup_window)
         objects = ",".join(job_object(content, job, shared) for content, job in zip(contents, own, strict=True))
         return Call(
             "SELECT string_agg(message_id::text, ',' ORDER BY ordinality)"
@@ -320,7 +325,7 @@ def enqueue_many(
             _array(to_name(job.dedup_key) for job in own),
             _array(to_name(job.key) for job in own),
             *(to_name(key), _priority(priority), interval(ttl), interval(delay), timestamp(deliver_at)),
-            *(_on_duplicate(on_duplicate), _attempts(max_attempts)),
+            *(_on_duplicate(on_duplicate), _attempts(max_attempts), interval(dedup_window)),
         ],
         _ids,
         route=route,
@@ -330,7 +335,7 @@ def enqueue_many(
 
 def _needs_objects(job: NewJob) -> bool:
     """enqueue_array is faster than enqueue_many, but takes these options only for all jobs together."""
-    options = (job.priority, job.delay, job.deliver_at, job.on_duplicate, job.ttl, job.max_attempts)
+    options = (job.priority, job.delay, job.deliver_at, job.on_duplicate, job.ttl, job.max_attempts, job.dedup_window)
     return options.count(None) < len(options)
 
 
@@ -348,6 +353,7 @@ def job_object(content: tuple[str | None, bytes | None], job: NewJob, shared: Ne
         "deliver_at": timestamp(start.deliver_at),
         "key": to_name(option("key")),
         "dedup_key": to_name(job.dedup_key),
+        "dedup_window": interval(job.dedup_window if job.dedup_key is None else option("dedup_window")),
         "on_duplicate": _on_duplicate(option("on_duplicate")),
         "ttl": interval(option("ttl")),
         "max_attempts": option("max_attempts"),
@@ -393,6 +399,7 @@ def push_many(
     *,
     partition: str = "Default",
     headers: Headers | None = None,
+    dedup_window: Duration | None = None,
     codec: CodecOption = DEFAULT,
 ) -> Call[list[UUID]]:
     """Pushes each message or NewMessage in one statement, in order, and returns their ids."""
@@ -405,7 +412,8 @@ def push_many(
     partition, partitions = to_name(partition), _array(to_name(message.partition) for message in own)
     return Call(
         "SELECT array_to_string(queen.push_many(%s::text, messages => %s::text[], payloads => %s::bytea[],"
-        " headers => %s::text[], dedup_keys => %s::text[], partitions => %s::text[], partition => %s::text), ',')",
+        " headers => %s::text[], dedup_keys => %s::text[], partitions => %s::text[], partition => %s::text,"
+        " dedup_window => %s::text::interval), ',')",
         [
             to_name(queue),
             _array(text for text, _ in contents),
@@ -414,6 +422,7 @@ def push_many(
             _array(to_name(message.dedup_key) for message in own),
             partitions,
             partition,
+            interval(dedup_window),
         ],
         _ids,
         route=("log", [name or partition for name in partitions or [None]]),

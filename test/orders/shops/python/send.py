@@ -1,10 +1,14 @@
 import sys
 
 import orders
+from pg_queen import NoSuchJob
 from shop import Session
 
 for line in sys.stdin:
     verb, order = line.split()
     with Session.begin() as session:
-        answer = getattr(orders, verb)(session, int(order))
+        try:
+            answer = getattr(orders, verb)(session, int(order))
+        except NoSuchJob:
+            answer = "absent"
     print(answer, flush=True)

@@ -229,7 +229,7 @@ def place_order(order):
 
 @task
 def approve_order(order):
-    return signal_by_key(approval, order, "approval", "ann")
+    return signal_by_key(approval, order, "approval", "ann", missing_ok=True)
 
 
 @task

@@ -13,6 +13,7 @@ from shop.tasks import steps
 
 import pg_queen
 from pg_queen import TransactionWarning
+from pg_queen.django import enqueue_flow, new_job
 from pg_queen.django.testing import assert_enqueued, assert_not_enqueued, clear_tasks, run_tasks
 
 from .support import role, tasks_with
@@ -53,19 +54,42 @@ class AliasTests(TransactionTestCase):
             Note.objects.create(text="a")
             tasks.note.enqueue("a")
             Note.objects.using("default").create(text="b")
-            with self.assertWarnsMessage(TransactionWarning, "not with the transaction on 'default'"):
-                tasks.note.enqueue("b")
+            tasks.note.enqueue("b")
         assert_not_enqueued(tasks.note)
 
-    def test_a_transaction_in_another_database_is_warned_of(self):
+    def test_a_task_follows_the_commit_in_another_database(self):
+        message = {"task": "shop.tasks.note"}
         with transaction.atomic("other"):
-            with self.assertRaisesMessage(TransactionWarning, "on_commit(..., using='other')"):
-                tasks.note.enqueue("refused")
-            transaction.on_commit(lambda: tasks.note.enqueue("a"), using="other")
+            with rolled_back("other"):
+                tasks.note.enqueue("undone")
+                pg_queen.enqueue(connections["default"], "default", message)
+            results = [tasks.note.enqueue("a"), *enqueue_flow([new_job(tasks.note, ["b"])])]
+            ids = [pg_queen.enqueue(connection, "default", message)]
+            ids += pg_queen.enqueue_many(connections["default"], "default", [message])
+            assert_not_enqueued(tasks.note)
+            for use in lambda: results[0].id, lambda: results[1].id, lambda: str(ids[0]), lambda: hash(ids[1]):
+                self.assertRaisesMessage(pg_queen.Error, "on_commit", use)
+            self.assertIn("waits for a commit", repr([*results, *ids]))
+        sent = [it.id for it in assert_enqueued(tasks.note, count=4)]
+        self.assertCountEqual(sent, [*(it.id for it in results), *(f"default:{it}" for it in ids)])
+
+    def test_a_task_needs_the_commits_of_both_databases(self):
+        for outer, inner in ("default", "other"), ("other", "default"):
+            for undone in outer, inner, None:
+                blocks = [rolled_back(it) if it == undone else transaction.atomic(it) for it in (outer, inner)]
+                with blocks[0], blocks[1]:
+                    Note.objects.using("other").create(text="a")
+                    tasks.note.enqueue(undone)
+        self.assertEqual([it.args for it in assert_enqueued(tasks.note, count=2)], [[None], [None]])
+
+    def test_a_call_with_an_answer_cannot_follow_a_commit(self):
+        result = tasks.note.enqueue("a")
+        with transaction.atomic("other"), self.assertRaisesMessage(pg_queen.Error, "on_commit(..., using='other')"):
+            default_task_backend.cancel(result.id)
         assert_enqueued(tasks.note)
 
-    def test_an_idle_transaction_beside_that_of_the_task_is_not_warned_of(self):
-        with transaction.atomic(), transaction.atomic("other"):
+    def test_an_idle_transaction_beside_that_of_the_task_is_not_followed(self):
+        with transaction.atomic(), rolled_back("other"):
             tasks.note.enqueue("a")
         assert_enqueued(tasks.note)
 
@@ -73,13 +97,13 @@ class AliasTests(TransactionTestCase):
         with rolled_back("twin"):
             connections["twin"].cursor().execute("SET TRANSACTION READ ONLY")
             tasks.note.enqueue("read only")
-        with role("nobody"), rolled_back("twin"), self.assertWarns(TransactionWarning):
+        with role("nobody"), transaction.atomic("twin"):
             connections["twin"].cursor().execute("SET LOCAL ROLE nobody")
             tasks.note.enqueue("no right")
-        with transaction.atomic("twin"), self.assertWarns(TransactionWarning):
+        with transaction.atomic("twin"):
             transaction.set_rollback(True, "twin")
             tasks.note.enqueue("broken")
-        assert_enqueued(tasks.note, count=3)
+        assert_enqueued(tasks.note, count=2)
 
     @override_settings(DATABASE_ROUTERS=[])
     def test_exactly_once_warns_of_a_write_on_another_alias_of_its_database(self):

@@ -1,4 +1,5 @@
 from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 
 from django.db import IntegrityError, connections, transaction
 from django.tasks import task
@@ -127,6 +128,20 @@ class EnqueueTests(TestCase):
                 each.using(dedup_key=key, dedup_scope="task").enqueue("a")
         assert_enqueued(tasks.note, count=2)
         assert_enqueued(tasks.echo, count=2)
+
+    def test_a_dedup_window_outlasts_its_task(self):
+        for count in 1, 0:
+            tasks.note.using(dedup_key="k", dedup_window=3600).enqueue("a")
+            self.assertEqual(run_tasks(), count)
+
+    def test_a_number_that_a_float_would_change_stays_exact(self):
+        exact = Decimal("12345678.123456789012")
+        result = tasks.echo.enqueue(exact, 0.1)
+        assert_enqueued(tasks.echo, [exact, 0.1])
+        run_tasks()
+        result.refresh()
+        self.assertEqual(result.return_value, [[exact, 0.1], {}])
+        self.assertRaisesMessage(TypeError, "Unsupported type", tasks.echo.enqueue, Decimal("19.90"))
 
     def test_using_keeps_and_overrides_the_options_of_the_decorator(self):
         self.assertEqual(job_of(tasks.sell_once.using(priority=1, key=7).enqueue("a"))["max_attempts"], 1)

@@ -38,7 +38,8 @@ class MovedTaskTests(TestCase):
 
     def test_a_renamed_task_is_signalled_under_its_old_name(self):
         _, renamed = self.move("wrap")
-        self.assertEqual([signal_by_key(renamed, key, "paid") for key in ("17", "18")], ["signalled", "absent"])
+        self.assertEqual(signal_by_key(renamed, "17", "paid"), "signalled")
+        self.assertRaisesMessage(LookupError, "missing_ok", signal_by_key, renamed, "18", "paid")
 
     def test_a_renamed_task_is_a_duplicate_of_its_old_jobs(self):
         first, renamed = self.move("wrap")
@@ -57,7 +58,7 @@ class MovedTaskTests(TestCase):
     def test_a_signal_does_not_go_to_another_task_whose_name_is_used_for_an_import(self):
         self.deploy("old").using(dedup_key="17").enqueue()
         sys.modules["new"].pack = other = self.deploy("new", "wrap")
-        self.assertEqual(signal_by_key(other, "17", "paid"), "absent")
+        self.assertEqual(signal_by_key(other, "17", "paid", missing_ok=True), "absent")
 
     def test_tasks_of_the_same_name_get_no_keys_until_they_are_told_apart(self):
         one = self.deploy("old")

@@ -127,6 +127,8 @@ class RunningWorkerTests(TransactionTestCase):
         wait_for(tasks.echo.enqueue())
         rules = sql("SELECT timer_key, cron, timezone FROM queen.list_cron_rules('default')")
         self.assertEqual(rules, [("shop.tasks.leap_day", "0 3 29 2 *", "Europe/Berlin")])
+        marks = sql("SELECT headers ->> 'declared_by' FROM queen.list_cron_rules('default')")
+        self.assertEqual(marks, [("pg_queen:settings/default",)])
         ((job_id,),) = sql("SELECT message_id FROM queen.list_jobs('default') WHERE timer_key = %s", rules[0][0])
         sql("SELECT queen.run_job('default', %s)", job_id)
         job = self.wait_for_job(job_id)

@@ -6,15 +6,13 @@ import pg_queen
 from pg_queen import NewMessage
 from pg_queen._worker import worker
 
-# One more than the standard retries allow.
 ATTEMPTS = 1001
 
 
-@pytest.mark.parametrize("choice", [{"retries": "unlimited"}, {"options": {"max_deliveries": "unlimited"}}], ids=str)
-def test_a_partition_outwaits_the_standard_retries(db, q, jobs, drain, caplog, choice):
+def test_a_partition_waits_at_a_failing_event(db, q, jobs, drain, caplog):
     seen = []
 
-    @jobs.consume(q.name, **choice)
+    @jobs.consume(q.name)
     def handle(message):
         seen.append((message.message, message.attempt))
         if message.message == "bad" and message.attempt < ATTEMPTS:
@@ -29,26 +27,31 @@ def test_a_partition_outwaits_the_standard_retries(db, q, jobs, drain, caplog, c
     assert {record.levelname for record in caplog.records} == {"WARNING"}  # a last attempt would be an error
 
 
-def test_only_a_consumer_that_asks_declares_unlimited_retries(q):
+@pytest.mark.parametrize("trouble", ["decode", "codec", "parser"])
+def test_a_partition_waits_at_an_unreadable_event(db, q, jobs, drain, trouble):
+    q.create("log", retry_delay="1 hour", encrypted=False)
+    seen = []
+    jobs.consume(q.name, decode=int)(lambda message: seen.append(message.message))
+    first = {"decode": '"one"', "codec": '{"queen_codec": "absent", "json": "MQ=="}', "parser": "[" * 5000 + "]" * 5000}
+    db.execute("SELECT queen.push_many(%s, ARRAY[%s, '2'])", [q.name, first[trouble]])
+    drain()
+    assert (seen, q.dead(), q.lag()) == ([], [], 2)
+    q.column("SELECT queen.skip(%s, 'default', 'Default')")
+    drain()
+    assert seen == [2]
+
+
+def test_a_worker_declares_no_retries(q):
     app = pg_queen.App()
     app.consume(q.name, group="plain")(print)
-    app.consume(q.name, group="standard", retries="standard")(print)
     app.consume_batch(q.name, group="waiting", retries="unlimited")(print)
-    sources = worker.declaration_of(app, app._handlers, "python", "test", 1)["sources"]
-    assert [it.get("defaults", "absent") for it in sources] == ["absent", "absent", "unlimited"]
+    assert "defaults" not in str(worker.declaration_of(app, app._handlers, "python", "test", 1))
 
 
 @pytest.mark.parametrize("retries", ["forever", 5, None])
 def test_other_retries_are_refused(jobs, retries):
-    with pytest.raises(ValueError, match=f"retries must be 'standard' or 'unlimited', not {retries!r}"):
+    with pytest.raises(ValueError, match=f"retries cannot be {retries!r}.*max_deliveries"):
         jobs.consume("q", retries=retries)
-
-
-def test_a_queues_limit_that_prevails_is_logged(q, jobs, drain, caplog):
-    q.create("log", max_deliveries=3)
-    jobs.consume(q.name, retries="unlimited")(print)
-    drain()
-    assert "gives up on a message after 3 deliveries" in caplog.text
 
 
 def test_of_retries_that_share_a_take_only_the_culprit_uses_an_attempt(db, q, jobs, drain):
