@@ -1,6 +1,7 @@
 /*
  * module.cpp: the library's entry point. Runs once in each process that loads it. Raises if a setting's name is taken.
  */
+#include "admin/guessed_logs.h"
 #include "admin/statements.h"
 #include "bgworker/events.h"
 #include "bgworker/launcher.h"
@@ -119,6 +120,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::agenda, &queen::agenda_participant);
 	queen::job_ended_hook = queen::work_dedup_continue;
 	queen::dedup_has_passed_hook = queen::work_dedup_has_passed;
+	queen::queue_convert_hook = queen::guessed_log_convert;
 	queen::bare_key_hook = queen::bare_key_find;
 	queen::events_init();
 	queen::launcher_init();

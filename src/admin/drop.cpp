@@ -4,6 +4,8 @@
  * Raises. Waits for and locks the rows of the queue, its groups, rules, timers and their dead letters. Locks each
  * partition briefly, and waits for the transactions that have written to the log.
  */
+#include "admin/drop.h"
+
 #include "capture/capture.h"
 #include "handlers/handler_rows.h"
 #include "hotlist/xact_notes.h"
@@ -220,27 +222,15 @@ end_cancelled_jobs(const QueueRow *queue)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_drop_queue)
-QUEEN_FUNCTION(queen_purge_queue)
-
-/* queen.drop_queue(queue) returns boolean */
-Datum
-queen_drop_queue(PG_FUNCTION_ARGS)
+bool
+queue_drop(const pg_uuid_t *tenant, Name name)
 {
-	Name name;
 	QueueTable queues;
 	QueueRow queue;
 	bool found;
-	int64 waiting;
 
-	guard_write("queen.drop_queue()");
-	name = queue_argument(fcinfo, Right::admin);
-	/* do this before deleting the queue's row: a transaction that is firing one of these would wait for us */
-	waiting = rules_delete_of_queue(setting_tenant(), name) +
-			  timers_delete_of_queue(setting_tenant(), name, false, job_results_purge);
-	waiting += handlers_delete_of_queue(setting_tenant(), name);
 	queue_table_open(&queues, RowExclusiveLock);
-	found = queue_delete(&queues, setting_tenant(), name, &queue);
+	found = queue_delete(&queues, tenant, name, &queue);
 	queue_table_close(&queues);
 	if (found)
 	{
@@ -253,6 +243,27 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 		xact_notes_set_changed();
 		xact_notes_forget_queue(own_install_id(), queue.queue_id);
 	}
+	return found;
+}
+
+QUEEN_FUNCTION(queen_drop_queue)
+QUEEN_FUNCTION(queen_purge_queue)
+
+/* queen.drop_queue(queue) returns boolean */
+Datum
+queen_drop_queue(PG_FUNCTION_ARGS)
+{
+	Name name;
+	bool found;
+	int64 waiting;
+
+	guard_write("queen.drop_queue()");
+	name = queue_argument(fcinfo, Right::admin);
+	/* do this before deleting the queue's row: a transaction that is firing one of these would wait for us */
+	waiting = rules_delete_of_queue(setting_tenant(), name) +
+			  timers_delete_of_queue(setting_tenant(), name, false, job_results_purge);
+	waiting += handlers_delete_of_queue(setting_tenant(), name);
+	found = queue_drop(setting_tenant(), name);
 	/* even a missing queue may have dead timers, and pushes in our buffer */
 	waiting += dead_letters_delete_of_no_queue(setting_tenant(), name);
 	push_buffer_void(setting_tenant(), name);

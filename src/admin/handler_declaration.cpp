@@ -98,7 +98,10 @@ group_argument(FunctionCallInfo fcinfo, int argno, Name queue, bool suggests_log
 
 	if (!PG_ARGISNULL(argno))
 		return name_to_cstring(name_argument(fcinfo, argno, "consumer_group"));
-	return (queue_find(setting_tenant(), queue, &row) ? row.kind == QueueKind::log : suggests_log) ? "default" : "";
+	return (queue_find(setting_tenant(), queue, &row) && queue_guessed_messages(&row) < 0 ? row.kind == QueueKind::log
+																						  : suggests_log)
+			   ? "default"
+			   : "";
 }
 
 bool
@@ -141,6 +144,8 @@ create_source(const HandlerRow *row, NullableDatum start)
 						 {TEXTOID, start.isnull ? CStringGetTextDatum("earliest") : start.value}});
 	else if (!exists && setting_auto_create && role_may_call(GetUserId(), "declare_queue", Right::producer, name))
 		(void) sql_call("SELECT queen.declare_queue($1, 'work')", {{TEXTOID, name_datum(name)}});
+	else if (exists && !row->is_of_log() && queue_guessed_messages(&queue) >= 0)
+		queue_declare_kind(&queue, QueueKind::work);
 }
 
 bool

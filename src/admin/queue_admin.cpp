@@ -39,7 +39,14 @@ void
 ensure_kind(QueueTable *queues, Name name, QueueKind kind, bool may_create, QueueRow *row)
 {
 	queue_ensure(queues, setting_tenant(), name, may_create, row, kind);
-	queue_check_kind(row, kind, "A queue's kind cannot be changed: drop it, or use another name.");
+	/* whoever declares a log confirms a timer's guess */
+	if (kind == QueueKind::log && queue_guessed_messages(row) >= 0)
+	{
+		if (queue_lock_briefly(queues, setting_tenant(), name, row))
+			queue_set_guessed_messages(queues, row, -1);
+		queue_ensure(queues, setting_tenant(), name, may_create, row, kind);
+	}
+	queue_declare_kind(row, kind);
 }
 
 void

@@ -123,7 +123,7 @@ find_or_create(FunctionCallInfo fcinfo, const Declaration *declaration, const So
 		queue_get(setting_tenant(), source->queue, row);
 	}
 	if (!source->any_kind)
-		queue_check_kind(row, kind, "A queue's kind cannot be changed: drop it, or use another name.");
+		queue_declare_kind(row, kind);
 	else if (row->kind == QueueKind::work)
 		check_queue_right(fcinfo, Right::consumer, source->queue, nullptr);
 	return true;

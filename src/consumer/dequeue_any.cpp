@@ -39,8 +39,8 @@ find_contenders(DequeueAny *call)
 		if (member->known == Known::nothing)
 		{
 			MemoryContextReset(call->per_take);
-			if (member_find(set, member, &queue))
-				queue_check_kind(&queue, QueueKind::work, "Take messages of a log queue with queen.pop().");
+			while (member_find(set, member, &queue) && queue.kind != QueueKind::work)
+				queue_use_for_work(&queue, "Take messages of a log queue with queen.pop().");
 			if (member->queue_id != 0)
 				consumer_note(member->queue_id, 0);
 			member->known = Known::place;

@@ -181,6 +181,16 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno)
 	call->out.open("deliveries", '[');
 }
 
+/* A timer has created the queue since the declaration. */
+bool
+awaits_conversion(const SetMember *member)
+{
+	QueueRow queue;
+
+	return member->problem == MemberProblem::wrong_kind && queue_find(member->tenant, member->queue, &queue) &&
+		   queue_guessed_messages(&queue) >= 0;
+}
+
 bool
 is_due_to_declare(const WorkerCall *call)
 {
@@ -193,7 +203,7 @@ is_due_to_declare(const WorkerCall *call)
 		is_due |= call->take.lacks_defaults[(int) kind] && worker->profile.has_defaults[(int) kind];
 	if (call->list != nullptr)
 		for (const SetMember &member : call->list->set->members)
-			is_due |= member.problem == MemberProblem::no_group;
+			is_due |= member.problem == MemberProblem::no_group || awaits_conversion(&member);
 	return is_due;
 }
 

@@ -12,6 +12,8 @@
 #include "queue/quotas.h"
 #include "server/calls/json.h"
 #include "server/calls/json_writer.h"
+#include "server/settings.h"
+#include "server/transactions/timed_wait.h"
 
 namespace queen
 {
@@ -243,8 +245,48 @@ queue_get_log(const pg_uuid_t *tenant, Name name, const char *hint, QueueRow *ro
 	queue_check_kind(row, QueueKind::log, hint);
 }
 
+constinit QueueConvertHook queue_convert_hook = nullptr;
+
+static constexpr const char *guessed_extra = "guessed";
+
+int64
+queue_guessed_messages(const QueueRow *row)
+{
+	JsonbValue *count =
+		row->kind == QueueKind::log ? jsonb_member(queue_extra(row, guessed_extra), "messages") : nullptr;
+
+	return count != nullptr && count->type == jbvNumeric
+			   ? DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(count->val.numeric)))
+			   : -1;
+}
+
+void
+queue_set_guessed_messages(QueueTable *queues, QueueRow *row, int64 count)
+{
+	queue_set_extra(row, guessed_extra, count >= 0 ? psprintf("{\"messages\": %lld}", (long long) count) : nullptr);
+	/* nobody caches it or waits for it, so a fire need not invalidate all names */
+	update_row(queues->table, row->tid, queue_cols, row->values, row->nulls);
+	CommandCounterIncrement();
+}
+
+void
+queue_use_for_work(QueueRow *row, const char *hint)
+{
+	if (queue_guessed_messages(row) >= 0)
+		queue_convert_hook(row);
+	queue_check_kind(row, QueueKind::work, hint);
+}
+
+void
+queue_declare_kind(QueueRow *row, QueueKind kind)
+{
+	constexpr const char *hint = "A queue's kind cannot be changed: drop it, or use another name.";
+
+	return kind == QueueKind::work ? queue_use_for_work(row, hint) : queue_check_kind(row, kind, hint);
+}
+
 static void
-insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind kind)
+insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind kind, bool is_guess)
 {
 	Datum values[queue_cols] = {};
 	bool nulls[queue_cols];
@@ -260,13 +302,18 @@ insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind k
 	for (int i = queue_col_id; i <= queue_col_created_at; i++)
 		nulls[i] = false;
 	nulls[queue_col_paused] = false;
+	/* the nodes of a cluster must agree on the kind */
+	nulls[queue_col_more_options] = !is_guess || setting_node >= 0;
+	if (is_guess)
+		values[queue_col_more_options] = JsonbPGetDatum(jsonb_with(nullptr, guessed_extra, "{\"messages\": 0}"));
 	/* if another transaction was first, the caller finds its row */
 	(void) insert_row_unless_exists(queues->table, queue_cols, values, nulls);
 	xact_notes_tell_event(gate_key_of_name(own_install_id(), tenant, name.data, name.size));
 }
 
 void
-queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row, QueueKind kind)
+queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row, QueueKind kind,
+			 bool is_guess)
 {
 	while (!queue_find(queues, tenant, name, row))
 	{
@@ -281,7 +328,7 @@ queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_cr
 		if (creation == Creation::absent)
 		{
 			quota_check_queues(tenant, name);
-			insert_queue(queues, tenant, name, kind);
+			insert_queue(queues, tenant, name, kind, is_guess);
 		}
 	}
 }
@@ -339,6 +386,25 @@ bool
 queue_lock(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
 	return lock_if_exists(queues, tenant, name, row);
+}
+
+void
+raise_queue_locked(Name name)
+{
+	ereport(ERROR, (errcode(errcode_flush_timeout),
+					errmsg("could not lock queue \"%s\" within queen.flush_timeout", name_to_cstring(name)),
+					errdetail("Another open transaction is using or changing it."), errhint("Retry the transaction.")));
+	pg_unreachable();
+}
+
+bool
+queue_lock_briefly(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+{
+	bool found = false;
+
+	if (!within_flush_timeout([&] { found = lock_if_exists(queues, tenant, name, row); }))
+		raise_queue_locked(name);
+	return found;
 }
 
 void

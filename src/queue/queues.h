@@ -90,6 +90,23 @@ void queue_get_log(const pg_uuid_t *tenant, Name name, const char *hint, QueueRo
 /* Raise 42809 unless the queue is of this kind. hint says what to use for the other kind. */
 void queue_check_kind(const QueueRow *row, QueueKind kind, const char *hint);
 
+/*
+ * A timer does not say which kind of queue it is for, so the log that it creates is a guess, and counts the messages of
+ * timers. These return and set that count, which is -1 for any other queue. Setting it needs the row locked.
+ */
+int64 queue_guessed_messages(const QueueRow *row);
+void queue_set_guessed_messages(QueueTable *queues, QueueRow *row, int64 count);
+
+/* queue_check_kind for a call that needs a work queue, and may write. It converts a guessed log, and replaces the row. */
+void queue_use_for_work(QueueRow *row, const char *hint);
+
+/* The same or queue_check_kind, for a declaration. */
+void queue_declare_kind(QueueRow *row, QueueKind kind);
+
+/* guessed_log_convert of src/admin, which depends on this folder. Set by _PG_init. */
+using QueueConvertHook = void (*)(QueueRow *row);
+extern QueueConvertHook queue_convert_hook;
+
 /* Hints for functions of log queues that are called on a work queue. */
 inline constexpr const char *hint_for_push =
 	"Put messages into a work queue with queen.enqueue() or queen.enqueue_batch().";
@@ -118,10 +135,14 @@ void queue_row_from_slot(TupleTableSlot *slot, QueueRow *row);
  * (QN002). Raises 42704 if the queue is missing and may_create is false.
  */
 void queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row,
-				  QueueKind kind = QueueKind::log);
+				  QueueKind kind = QueueKind::log, bool is_guess = false);
 
 /* Find a queue and lock its row, waiting if necessary. Returns false if there is none. */
 bool queue_lock(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+
+/* The same, but wait only up to queen.flush_timeout. The second function raises that QN002. */
+bool queue_lock_briefly(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+[[noreturn]] void raise_queue_locked(Name name);
 
 /* Write the values of a row that is locked. This can be done once: the row's tid is stale afterwards. */
 void queue_write_locked(QueueTable *queues, QueueRow *row);

@@ -59,7 +59,7 @@ quota_check_queues(const pg_uuid_t *tenant, Name queue)
 }
 
 void
-reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind)
+reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind, bool is_guess)
 {
 	QueueTable queues;
 	QueueRow row;
@@ -67,7 +67,7 @@ reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind)
 	if (setting_max_queues == 0 || !setting_auto_create)
 		return;
 	queue_table_open(&queues, RowExclusiveLock);
-	queue_ensure(&queues, tenant, queue, true, &row, kind);
+	queue_ensure(&queues, tenant, queue, true, &row, kind, is_guess);
 	queue_table_close(&queues);
 }
 

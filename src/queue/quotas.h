@@ -23,7 +23,7 @@ void quota_check(int64 count, int limit, const char *reached, const char *settin
 void quota_check_queues(const pg_uuid_t *tenant, Name queue);
 
 /* If there is a limit, create a timer's queue now, since the worker that fires the timer would not check it. */
-void reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind);
+void reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind, bool is_guess = false);
 
 /* Count a partition id that is about to be drawn, or raise 54000. Ids are never reused, so a rollback counts, too. */
 void quota_check_partitions(const pg_uuid_t *tenant);

@@ -102,7 +102,7 @@ content_arguments(FunctionCallInfo fcinfo, RuleRow *row)
 				  PointerGetDatum(PG_GETARG_VARLENA_P(raw ? payload_arg : 3)));
 }
 
-/* The rule has a key or options. Its first message would create a missing queue as a log queue. */
+/* The rule has a key or options. */
 void
 require_work_queue(const TimerName *name)
 {
@@ -343,7 +343,8 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 				 errdetail("Time zone %s has no such time within 50 years.", pg_get_timezone_name(recurrence.zone)),
 				 errhint("queen.schedule() delivers a message once.")));
 	check_size(&row, first);
-	reserve_queue(name.tenant, name.queue, QueueKind::log);
+	reserve_queue(name.tenant, name.queue, QueueKind::log,
+				  is_default_partition(stored_name(row.values[rule_col_partition])));
 	pair_open(&pair, &name);
 	verdict = schedule_rule(&pair, &row, &recurrence, first, &next);
 	pair_close(&pair);

@@ -8,6 +8,7 @@
 
 #include <algorithm>
 
+#include "log/catalog/groups.h"
 #include "log/push/flush.h"
 #include "log/push/push_buffer.h"
 #include "queue/queues.h"
@@ -72,6 +73,8 @@ struct Delivery
 	QueueKind kind;			  /* of that queue */
 	PutTarget target;		  /* open if it is a work queue */
 	bool has_unflushed_key;	  /* a job in it has a dedup_key */
+	QueueRow queue;			  /* locked if it is a guessed log */
+	int64 guessed;			  /* as queue_guessed_messages, with ours */
 };
 
 /* Run an action in a subtransaction. Returns null, or the error for which it was rolled back. */
@@ -106,11 +109,26 @@ note_taken(const DueTimer *timer)
 		timer_wakeup_note(timer->mark.at);
 }
 
+/* A group confirms the guess, which spares later fires this write. */
+void
+count_guessed(Delivery *delivery)
+{
+	QueueTable queues;
+	int groups;
+
+	(void) group_list(delivery->queue.queue_id, nullptr, &groups);
+	queue_table_open(&queues, RowExclusiveLock);
+	queue_set_guessed_messages(&queues, &delivery->queue, groups > 0 ? -1 : delivery->guessed);
+	queue_table_close(&queues);
+}
+
 void
 leave_queue(Delivery *delivery)
 {
 	if (delivery->queue_of != nullptr && delivery->kind == QueueKind::work)
 		put_close(&delivery->target);
+	else if (delivery->queue_of != nullptr && delivery->guessed >= 0)
+		count_guessed(delivery);
 	delivery->queue_of = nullptr;
 	delivery->has_unflushed_key = false;
 }
@@ -122,7 +140,17 @@ enter_queue(Delivery *delivery, const DueTimer *timer)
 	const MemoryContext caller = MemoryContextSwitchTo(delivery->context);
 
 	leave_queue(delivery);
-	delivery->kind = timer_queue(timer).kind;
+
+	bool exists = queue_find(&timer->tenant, timer->queue, &delivery->queue);
+
+	if (QueueTable queues; exists && queue_guessed_messages(&delivery->queue) >= 0)
+	{
+		queue_table_open(&queues, RowExclusiveLock);
+		exists = queue_lock_briefly(&queues, &timer->tenant, timer->queue, &delivery->queue);
+		queue_table_close(&queues);
+	}
+	delivery->kind = exists ? delivery->queue.kind : timer_queue(timer).kind;
+	delivery->guessed = exists ? queue_guessed_messages(&delivery->queue) : -1;
 	if (delivery->kind == QueueKind::work)
 		put_open(&delivery->target, &timer->tenant, timer->queue, setting_auto_create);
 	delivery->queue_of = timer;
@@ -150,6 +178,9 @@ push_timer(Delivery *delivery, const DueTimer *timer, const TimerMessage *messag
 	if (message->priority != 0 || message->is_text)
 		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("queue \"%s\" is a log queue", timer->queue.data),
 						errdetail("The timer has a priority, so it was meant for a work queue.")));
+	/* a timer with a partition is meant for a log, like a push */
+	if (delivery->guessed >= 0 && is_default_partition(timer->partition))
+		delivery->guessed++;
 	plain = PG_DETOAST_DATUM_PACKED(message->content);
 	push_buffer_add(push_buffer_partition(delivery->install_id, &timer->tenant, timer->queue, timer->partition),
 					&message->id, message->raw, message->headers, VARDATA_ANY(plain), VARSIZE_ANY_EXHDR(plain),
@@ -424,7 +455,8 @@ create_queue(Firing *firing, TimerSpan one)
 	QueueRow queue;
 
 	queue_table_open(&queues, RowExclusiveLock);
-	queue_ensure(&queues, &one.timers->tenant, one.timers->queue, setting_auto_create, &queue, kind);
+	queue_ensure(&queues, &one.timers->tenant, one.timers->queue, setting_auto_create, &queue, kind,
+				 kind == QueueKind::log && is_default_partition(one.timers->partition));
 	queue_table_close(&queues);
 }
 

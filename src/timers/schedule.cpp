@@ -51,7 +51,7 @@ mode_argument(FunctionCallInfo fcinfo, int argno)
 
 /* Parse priority and ttl. If the queue exists, its kind must agree with them and with the partition. */
 void
-work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_arg, const QueueRow *queue,
+work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_arg, QueueRow *queue,
 			   TimerMessage *message)
 {
 	const bool partitioned = !is_default_partition(message->partition);
@@ -66,7 +66,7 @@ work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_a
 	if (queue != nullptr)
 	{
 		if (message->priority != 0)
-			queue_check_kind(queue, QueueKind::work, "Leave out priority, ttl, and key, which are for work queues.");
+			queue_use_for_work(queue, "Leave out priority, ttl, and key, which are for work queues.");
 		else if (partitioned)
 			queue_check_kind(queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
 	}
@@ -127,7 +127,8 @@ schedule_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	const bool exists = queue_find(name.tenant, name.queue, &queue);
 
 	work_arguments(fcinfo, 6, 7, 10, exists ? &queue : nullptr, &message);
-	reserve_queue(name.tenant, name.queue, message.priority != 0 ? QueueKind::work : QueueKind::log);
+	reserve_queue(name.tenant, name.queue, message.priority != 0 ? QueueKind::work : QueueKind::log,
+				  message.priority == 0 && is_default_partition(message.partition));
 	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 8)), fcinfo, 10);
 	message.headers = headers_with_producer(message.headers, exists && queue.options.record_producer);
 	mode = mode_argument(fcinfo, 9);

@@ -69,7 +69,7 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 
 		CHECK_FOR_INTERRUPTS();
 		queue_ensure(&queues, tenant, name, may_create, queue, QueueKind::work);
-		queue_check_kind(queue, QueueKind::work, hint_for_enqueue);
+		queue_use_for_work(queue, hint_for_enqueue);
 		note = note_of(queue->log_id);
 		if (note != nullptr || queue->log_id == locked)
 			break;
@@ -122,7 +122,7 @@ work_queue_declare(Name name, const char *hint, QueueRow *queue)
 		queue_ensure(&queues, setting_tenant(), name, true, queue, QueueKind::work);
 		queue_table_close(&queues);
 	}
-	queue_check_kind(queue, QueueKind::work, hint);
+	queue_use_for_work(queue, hint);
 	return true;
 }
 

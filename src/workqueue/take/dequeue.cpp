@@ -29,20 +29,21 @@ struct Dequeue
 	int64 visibility; /* 0: the queue's */
 	FunctionCallInfo fcinfo;
 	TakeMode mode;
+	bool has_converted; /* a guessed log, whose timers wait for our commit */
 };
 
 /* Find the work queue. A missing one is not an error, since its first enqueue may not have committed yet. */
 bool
-find_queue(const Dequeue *dequeue, QueueRow *row)
+find_queue(Dequeue *dequeue, QueueRow *row)
 {
 	const Name name = dequeue->queue;
 	const bool found = queue_find(setting_tenant(), name, row);
 
 	if (found)
 	{
-		queue_check_kind(row, QueueKind::work,
-						 dequeue->mode == TakeMode::bulk ? "Take messages of a log queue with queen.pop_many()."
-														 : "Take messages of a log queue with queen.pop().");
+		dequeue->has_converted |= row->kind == QueueKind::log;
+		queue_use_for_work(row, dequeue->mode == TakeMode::bulk ? "Take messages of a log queue with queen.pop_many()."
+																: "Take messages of a log queue with queen.pop().");
 		consumer_note(row->queue_id, 0);
 	}
 	else
@@ -52,7 +53,7 @@ find_queue(const Dequeue *dequeue, QueueRow *row)
 
 /* Find the queue, and register for its wakeups. */
 bool
-enter(const Dequeue *dequeue, QueueRow *row)
+enter(Dequeue *dequeue, QueueRow *row)
 {
 	const Name name = dequeue->queue;
 	const Oid install_id = own_install_id();
@@ -96,7 +97,7 @@ look(void *arg)
 	{
 		const TakeResult taken = take(dequeue, &queue);
 
-		found.ready = taken.count > 0 || taken.must_commit;
+		found.ready = taken.count > 0 || taken.must_commit || dequeue->has_converted;
 		found.until = monotonic_time(taken.until);
 	}
 	return found;
