@@ -237,11 +237,8 @@ queen_list_options(PG_FUNCTION_ARGS)
 		};
 		const char *source = declaration_source(&row, option);
 
-		/* a default may have been adjusted to another option */
 		if (source == nullptr)
-			source = jsonb_member(library, option) != nullptr && (comes_from(library) || !comes_from(server))
-						 ? "library"
-						 : "server";
+			source = comes_from(library) ? "library" : "server";
 		put_row(fcinfo, {option, cell(value), source, cell(jsonb_member(declared, option)),
 						 cell(jsonb_member(library, option)), cell(jsonb_member(server, option))});
 	});

@@ -21,7 +21,7 @@ SELECT queen.ack(lease(), 5);
 SELECT queen.ack(lease(), 0);
 SELECT queen.ack(lease(), 7);
 SELECT attempts('SELECT queen.ack(lease(), -1)', 'SELECT queen.ack(lease(), 10)', 'SELECT queen.ack(lease(), 9223372036854775807)');
-SELECT queen.ack(lease(), NULL);
+SELECT queen.ack(lease());
 SELECT queen.ack(lease(), 8);
 SELECT msg_offset, attempt FROM take('ack', max_messages => 3);
 -- up_to the last message ends it as well.

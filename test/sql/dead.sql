@@ -46,7 +46,7 @@ SELECT count(*) FROM queen.search_dead('dead') d JOIN queen.peek('dead', 'a') m 
 WHERE d.partition = 'a' AND d.dead_at > d.enqueued_at AND m.message IS NOT DISTINCT FROM d.message AND m.payload IS NOT DISTINCT FROM d.payload;
 
 -- Retry: to the same partition, in the order of the log, each once, with the headers that it had.
-\set chosen 'consumer_group => ''default'', matching => ''$ like_regex "a0|a2|b0|b1"'', to_group_only => false'
+\set chosen 'consumer_group => ''default'', matching => ''$ like_regex "a0|a2|b0|b1"'', to_group_only => false, out_of_order => true'
 SELECT queen.retry_dead('dead', :chosen);
 SELECT * FROM since('dead', 'a', 4);
 SELECT * FROM since('dead', 'b', 4);
@@ -54,7 +54,7 @@ SELECT count(*) FROM queen.search_dead('dead');
 -- The letters are gone: nothing goes back twice.
 SELECT queen.retry_dead('dead', :chosen);
 -- A group's; a message is new: its own id and time, delivered to every group, counted anew.
-SELECT queen.retry_dead('dead', consumer_group => 'default', to_group_only => false);
+SELECT queen.retry_dead('dead', consumer_group => 'default', to_group_only => false, out_of_order => true);
 SELECT count(*) FROM queen.search_dead('dead', consumer_group => 'default');
 SELECT partition, count(*), count(DISTINCT message_id) FROM unnest(ARRAY['a', 'b']) p, queen.peek('dead', p, max_messages => 1000) m GROUP BY partition ORDER BY 1;
 SELECT partition, msg_offset, message, attempt FROM take('dead', max_messages => 100, max_partitions => 10);
@@ -67,19 +67,19 @@ SELECT queen.delete_dead('dead', before => 'infinity') > 0;
 SELECT count(queen.push('dead two', to_jsonb(i))) FROM generate_series(0, 1) i;
 SELECT give_up('dead two'), give_up('dead two', 'other');
 SELECT queen.seek('dead two', 'other', 0), give_up('dead two', 'other');
-SELECT queen.retry_dead('dead two', before => 'infinity');
+SELECT queen.retry_dead('dead two', before => 'infinity', out_of_order => true);
 SELECT * FROM since('dead two', 'Default', 2);
 -- Not more than asked for, the oldest deaths first; again, until none is left.
 SELECT give_up('dead two');
-SELECT queen.retry_dead('dead two', before => 'infinity', max_rows => 1), queen.retry_dead('dead two', before => 'infinity', max_rows => 1), queen.retry_dead('dead two', before => 'infinity', max_rows => 100000);
+SELECT queen.retry_dead('dead two', before => 'infinity', max_rows => 1, out_of_order => true), queen.retry_dead('dead two', before => 'infinity', max_rows => 1, out_of_order => true), queen.retry_dead('dead two', before => 'infinity', max_rows => 100000, out_of_order => true);
 SELECT * FROM since('dead two', 'Default', 4);
 
 -- With the transaction, and with the savepoint.
 SELECT give_up('dead two');
 BEGIN;
-SELECT queen.retry_dead('dead two', before => 'infinity', max_rows => 1);
+SELECT queen.retry_dead('dead two', before => 'infinity', max_rows => 1, out_of_order => true);
 SAVEPOINT s;
-SELECT queen.retry_dead('dead two', before => 'infinity');
+SELECT queen.retry_dead('dead two', before => 'infinity', out_of_order => true);
 SELECT count(*) FROM queen.search_dead('dead two');
 ROLLBACK TO s;
 SELECT count(*) FROM queen.search_dead('dead two');
@@ -87,35 +87,35 @@ COMMIT;
 SELECT count(*) FROM queen.search_dead('dead two');
 SELECT msg_offset, content FROM since('dead two', 'Default', 6);
 BEGIN;
-SELECT queen.retry_dead('dead two', before => 'infinity'), queen.delete_dead('dead two', before => 'infinity');
+SELECT queen.retry_dead('dead two', before => 'infinity', out_of_order => true), queen.delete_dead('dead two', before => 'infinity');
 ROLLBACK;
 SELECT count(*) FROM queen.search_dead('dead two');
 SELECT msg_offset, content FROM since('dead two', 'Default', 7);
 -- With other pushes of the transaction, in the order of the calls.
 BEGIN;
 SELECT queen.push('dead two', '"before"') IS NOT NULL;
-SELECT queen.retry_dead('dead two', before => 'infinity');
+SELECT queen.retry_dead('dead two', before => 'infinity', out_of_order => true);
 SELECT queen.push('dead two', '"after"') IS NOT NULL;
 COMMIT;
 SELECT msg_offset, content FROM since('dead two', 'Default', 7);
 -- What is purged or dropped behind it goes along.
 SELECT give_up('dead two');
 BEGIN;
-SELECT queen.retry_dead('dead two', before => 'infinity', max_rows => 1), queen.purge_queue('dead two');
+SELECT queen.retry_dead('dead two', before => 'infinity', max_rows => 1, out_of_order => true), queen.purge_queue('dead two');
 COMMIT;
 SELECT stored('dead two');
 -- Dead letters outlive the purge, and go back to partitions that are born again; from every isolation level.
 SET queen.auto_create = off;
 BEGIN ISOLATION LEVEL SERIALIZABLE;
 SELECT count(*) > 0 AS some FROM queen.search_dead('dead two');
-SELECT queen.retry_dead('dead two', before => 'infinity') > 0 AS some;
+SELECT queen.retry_dead('dead two', before => 'infinity', out_of_order => true) > 0 AS some;
 COMMIT;
 RESET queen.auto_create;
 SELECT count(*) FROM queen.search_dead('dead two');
 SELECT count(*) FROM since('dead two', 'Default', 0);
 -- A prepared transaction cannot hold letters.
 BEGIN;
-SELECT queen.retry_dead('dead two', before => 'infinity');
+SELECT queen.retry_dead('dead two', before => 'infinity', out_of_order => true);
 PREPARE TRANSACTION 'dead';
 
 -- Large ones, and many: compressed or not, what comes back is what went.
@@ -124,7 +124,7 @@ SELECT count(queen.push('dead large', to_jsonb(s))) FROM (SELECT s FROM large OR
 SELECT count(queen.push_bytes('dead large', s::bytea)) FROM (SELECT s FROM large ORDER BY i) l;
 SELECT give_up('dead large');
 SET queen.push_buffer_size = '1MB';
-SELECT queen.retry_dead('dead large', before => 'infinity');
+SELECT queen.retry_dead('dead large', before => 'infinity', out_of_order => true);
 RESET queen.push_buffer_size;
 SELECT m.msg_offset, l.i FROM queen.peek('dead large', from_offset => 6) m JOIN large l ON l.s = coalesce(m.message #>> '{}', convert_from(m.payload, 'UTF8')) ORDER BY 1;
 SELECT count(queen.push('dead many', to_jsonb(i))) FROM generate_series(1, 2500) i;
@@ -135,7 +135,7 @@ BEGIN
 		PERFORM queen.nack(lease(), dead => true);
 	END LOOP;
 END $$;
-SELECT queen.retry_dead('dead many', before => 'infinity', max_rows => 1000), queen.retry_dead('dead many', before => 'infinity'), queen.retry_dead('dead many', before => 'infinity');
+SELECT queen.retry_dead('dead many', before => 'infinity', max_rows => 1000, out_of_order => true), queen.retry_dead('dead many', before => 'infinity', out_of_order => true), queen.retry_dead('dead many', before => 'infinity', out_of_order => true);
 SELECT count(*), bool_and(message = to_jsonb(msg_offset - 2499)) AS in_order FROM queen.peek('dead many', from_offset => 2500, max_messages => 10000);
 
 -- Delete: by group, content, time, all of these.
@@ -158,9 +158,9 @@ SELECT count(queen.push('dead only', to_jsonb(i))) FROM generate_series(0, 3) i;
 SELECT count(*) FROM queen.pop('dead only', 'good', 100, auto_ack => true);
 SELECT give_up('dead only', 'bad');
 BEGIN;
-SELECT queen.retry_dead('dead only', consumer_group => 'bad', max_rows => 2);
+SELECT queen.retry_dead('dead only', consumer_group => 'bad', max_rows => 2, out_of_order => true);
 SELECT count(queen.push('dead only', to_jsonb(n))) FROM unnest(ARRAY['new', 'newer']) n;
-SELECT queen.retry_dead('dead only', consumer_group => 'bad');
+SELECT queen.retry_dead('dead only', consumer_group => 'bad', out_of_order => true);
 COMMIT;
 SELECT * FROM since('dead only', 'Default', 4);
 SELECT lags('dead only');
@@ -184,7 +184,7 @@ SELECT queen.ack(lease()), lags('dead only');
 SELECT count(queen.push('dead only', to_jsonb(p), p)) FROM unnest(ARRAY['a', 'b', 'c']) p;
 SELECT count(*) FROM queen.pop('dead only', 'good', 100, max_partitions => 10, auto_ack => true);
 SELECT give_up('dead only', 'bad'), give_up('dead only', 'worse') > 3 AS all_of_them;
-SELECT sum(queen.retry_dead('dead only', partition => p)) FROM unnest(ARRAY['a', 'b', 'c']) p;
+SELECT sum(queen.retry_dead('dead only', partition => p, out_of_order => true)) FROM unnest(ARRAY['a', 'b', 'c']) p;
 SELECT queen.delete_dead('dead only', before => 'infinity') > 3 AS others;
 SELECT count(queen.push('dead only', '"d"', 'd'));
 SELECT message FROM queen.pop('dead only', 'good', auto_ack => true);
@@ -197,14 +197,14 @@ SELECT count(queen.push('dead only', to_jsonb(s), 'large')) FROM large;
 SELECT count(*) FROM queen.pop('dead only', 'good', 100, 'large', auto_ack => true);
 SELECT give_up('dead only', 'bad');
 SET queen.push_buffer_size = '1MB';
-SELECT queen.retry_dead('dead only', consumer_group => 'bad');
+SELECT queen.retry_dead('dead only', consumer_group => 'bad', out_of_order => true);
 RESET queen.push_buffer_size;
 SELECT count(*) FROM queen.pop('dead only', 'good', 100, auto_ack => true);
 SELECT count(*) FROM queen.pop('dead only', 'bad', 100, auto_ack => true);
 SELECT count(queen.push('dead only', '1'));
 SELECT give_up('dead only', 'bad'), queen.unsubscribe('dead only', 'bad');
 SELECT attempts($$SELECT queen.retry_dead('dead only', consumer_group => 'bad')$$, $$SELECT queen.retry_dead('dead only', before => 'infinity', to_group_only => NULL)$$);
-SELECT queen.retry_dead('dead only', consumer_group => 'bad', to_group_only => false);
+SELECT queen.retry_dead('dead only', consumer_group => 'bad', to_group_only => false, out_of_order => true);
 SELECT v.object, v.problem FROM queen.verify() v, queen.log_partitions p JOIN queen.queues q USING (log_id) WHERE q.name = 'dead only' AND v.object LIKE format('partition %s,%%', p.partition_id);
 
 -- Only the queue's own: neither another queue's nor another tenant's of the same name.

@@ -56,8 +56,8 @@ SELECT array_agg(group_id) AS before FROM group_ids WHERE queue = 'groups' \gset
 SELECT queen.subscribe('groups', g, s) FROM unnest(ARRAY['latest', 'earliest', 'time']) g, unnest(ARRAY['earliest', 'latest', '2000-01-01']) s;
 SELECT array_agg(group_id) = :'before' AS the_same FROM group_ids WHERE queue = 'groups';
 SELECT g, standing('groups', g) FROM unnest(ARRAY['latest', 'time']) g;
--- So does one that a pop subscribed.
-SELECT count(*) FROM queen.pop('groups', 'popped', auto_ack => true);
+-- So does one that has popped.
+SELECT count(*) FROM take('groups', 'popped', auto_ack => true);
 SELECT queen.subscribe('groups', 'popped', 'latest');
 SELECT consumer_group, lag FROM queen.list_groups('groups') WHERE consumer_group = 'popped';
 
@@ -150,6 +150,7 @@ SELECT attempts(
 	'SELECT queen.release(lease())',
 	$$SELECT * FROM queen.lag('groups gone', 'g')$$,
 	$$SELECT queen.seek_to_end('groups gone', 'g')$$);
+SELECT FROM queen.subscribe('groups gone', 'g');
 SELECT partition, msg_offset, attempt FROM queen.pop('groups gone', 'g', 10, max_partitions => 2, lease_time => '1 h');
 SELECT group_id > :old AS another FROM group_ids WHERE queue = 'groups gone' AND name = 'g';
 SELECT attempt('SELECT queen.ack(lease())');
@@ -218,7 +219,7 @@ SELECT count(queen.subscribe('groups all ' || i, 'everywhere')) FROM generate_se
 SET queen.tenant = 'dddddddd-dddd-dddd-dddd-dddddddddddd';
 SELECT queen.subscribe('groups all 1', 'everywhere');
 RESET queen.tenant;
-SELECT queen.unsubscribe(NULL, 'everywhere'), queen.unsubscribe(NULL, 'everywhere');
+SELECT queen.unsubscribe(queen.optional(NULL), 'everywhere'), queen.unsubscribe(queen.optional(NULL), 'everywhere');
 SELECT count(*) FROM group_ids WHERE name = 'everywhere';
 
 -- Subscriptions that are rolled back use up ids: at the end they begin again, and skip those that groups have, and groups that are gone and have cursors.

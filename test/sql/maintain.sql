@@ -275,7 +275,7 @@ SELECT count(*) FROM queen.verify() WHERE object ~ ANY (SELECT format('partition
 
 -- purge: messages, leases and keys go; options, groups and dead letters stay
 SELECT queen.create_queue('p', options => '{"max_deliveries": 7}');
-SELECT queen.subscribe('p', 'other');
+SELECT queen.subscribe('p', 'other'), queen.subscribe('p', 'g');
 SELECT push_it('p', to_jsonb(n), 'p' || n % 2, 'k' || n) FROM generate_series(1, 6) n;
 SELECT queen.nack(lease, dead => true) FROM queen.pop('p', 'g', partition => 'p0');
 SELECT lease FROM queen.pop('p', 'g', 1, partition => 'p1') \gset

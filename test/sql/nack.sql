@@ -80,7 +80,7 @@ BEGIN
 	END LOOP;
 END
 $$;
-SELECT queen.create_queue('nack exponential', options => '{"max_deliveries": 10}'), queen.create_queue('nack fixed', options => '{"max_deliveries": 4, "retry_delay": 2.5}'),
+SELECT queen.create_queue('nack exponential', options => '{"max_deliveries": 10, "retry_delay_max": 60, "retry_jitter": 0}'), queen.create_queue('nack fixed', options => '{"max_deliveries": 4, "retry_delay": 2.5}'),
 	queen.create_queue('nack none', options => '{"max_deliveries": 4, "retry_delay": "0"}');
 SELECT q, count(queen.push(q, '1')) FROM unnest(ARRAY['nack exponential', 'nack fixed', 'nack none']) q GROUP BY q ORDER BY q;
 SELECT * FROM delays('nack exponential', 1, 2, 4, 8, 16, 32, 60, 60, 60);

@@ -24,14 +24,15 @@ SELECT count(*) FROM queen.peek('pause', max_messages => 100);
 SELECT queen.extend(lease()) IS NOT NULL AS extended, queen.ack(lease(), 0);
 SELECT queen.nack(lease(), 1, delay => '0');
 SELECT count(*) FROM take('pause', 'g');
-SELECT queen.seek('pause', 'g', 5);
+SELECT queen.seek('pause', 'g', 5, 'Default');
 SELECT count(*) FROM take('pause', 'g');
 SELECT queen.resume('pause', 'g');
 SELECT msg_offset FROM take('pause', 'g', 2);
 SELECT queen.release(lease());
 
--- A queue: nothing for any group, known or not. A pause of both is two pauses.
+-- A queue: nothing for any group, old or new. A pause of both is two pauses.
 SELECT queen.pause('pause');
+SELECT FROM queen.subscribe('pause', 'new');
 SELECT count(*) FROM unnest(ARRAY['g', 'new', 'h']) g, queen.pop('pause', g);
 SELECT consumer_group, paused FROM queen.list_groups('pause');
 SELECT queen.pause('pause'), queen.pause('pause', 'g');

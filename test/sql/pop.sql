@@ -39,6 +39,7 @@ SELECT partition, array_agg(msg_offset ORDER BY ordinality) AS offsets, count(DI
 SELECT bool_and(ordinality = rank) AS sorted FROM (SELECT ordinality, rank() OVER (ORDER BY partition COLLATE "C", msg_offset) FROM taken) t;
 SELECT queen.ack_all((SELECT array_agg(DISTINCT lease) FROM taken));
 SELECT count(*) FROM take('pop several', max_messages => 100, max_partitions => 100);
+SELECT count(queen.subscribe('pop several', g)) FROM unnest('{budget 7, budget 1, partitions 3, partitions 1, walk}'::text[]) g;
 -- Which partitions a smaller budget reaches is left open; how many, and that each gives its first messages, is not.
 SELECT count(*), count(DISTINCT partition) AS partitions, count(*) FILTER (WHERE msg_offset = 0) AS firsts FROM queen.pop('pop several', 'budget 7', 7, max_partitions => 100);
 SELECT count(*), count(DISTINCT partition) AS partitions FROM queen.pop('pop several', 'budget 1', 1, max_partitions => 100);
@@ -148,6 +149,7 @@ SELECT msg_offset, attempt FROM take('pop hole', 'second', 2);
 
 -- Other shapes of a call.
 SELECT count(queen.push('pop shapes', to_jsonb(i))) FROM generate_series(0, 5) i;
+SELECT count(queen.subscribe('pop shapes', g)) FROM unnest('{list, limit, prepared, cursor}'::text[]) g;
 SELECT (p.m).msg_offset, (p.m).message FROM (SELECT queen.pop('pop shapes', 'list', 2) AS m) p;
 SELECT message FROM queen.pop('pop shapes', 'limit', 3, lease_time => '1 h') LIMIT 1;
 SELECT count(*) FROM queen.pop('pop shapes', 'limit', 3);

@@ -35,6 +35,7 @@ SELECT unnest(messages) FROM queen.pop_many('many text');
 SELECT count(CASE WHEN i % 3 = 0 THEN queen.push_bytes('many mixed', repeat('x', i % 301)::bytea)
 	ELSE queen.push('many mixed', to_jsonb(repeat('y', i % 303)), headers => CASE WHEN i % 7 = 0 THEN jsonb_build_object('i', i) END) END)
 FROM generate_series(1, 2500) i;
+SELECT count(queen.subscribe('many mixed', g)) FROM unnest('{default, by default}'::text[]) g;
 SELECT cardinality(message_ids) FROM queen.pop_many('many mixed', 'by default', auto_ack => true);
 SELECT count(*), count(*) FILTER (WHERE (m.id, m.message::jsonb, m.payload, m.headers::jsonb) IS DISTINCT FROM (p.message_id, p.message, p.payload, p.headers)) AS wrong
 FROM queen.pop_many('many mixed', max_messages => 100000) b,

@@ -7,6 +7,7 @@
 CREATE VIEW dead AS SELECT queue, kind, partition, consumer_group, msg_offset, message, payload, headers, attempts, error FROM queen.dead_letters ORDER BY dead_id;
 
 -- A batch of three is lost: each of its messages comes alone, as its second attempt; what lies behind it is a first one again.
+SELECT FROM queen.create_queue('blame', options => '{"max_deliveries": 5}');
 SELECT count(queen.push('blame', to_jsonb(i))) FROM generate_series(0, 9) i;
 SELECT msg_offset, attempt FROM take('blame', max_messages => 3);
 SELECT time_passes('blame');

@@ -30,6 +30,10 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION seek_each(msg_offset bigint) RETURNS numeric LANGUAGE sql AS $$
+	SELECT sum(queen.seek('seek', 'g', msg_offset, p)) FROM unnest('{a,b,c}'::text[]) p
+$$;
+
 -- Partition a: a segment of ten; b: five segments of one; c: a segment of three.
 SELECT count(queen.push('seek', to_jsonb(i), 'a')) FROM generate_series(0, 9) i;
 CALL push_each('seek', 'b', 5);
@@ -38,10 +42,10 @@ SELECT queen.subscribe('seek', 'g');
 -- A group without cursors gets them.
 SELECT queen.seek('seek', 'g', 2, 'b');
 SELECT at('seek'), next('seek');
--- All partitions; into the middle of a segment; behind the end is the end.
-SELECT queen.seek('seek', 'g', 4);
+-- Into the middle of a segment; behind the end is the end.
+SELECT seek_each(4);
 SELECT at('seek'), next('seek');
-SELECT queen.seek('seek', 'g', 9223372036854775807);
+SELECT seek_each(9223372036854775807);
 SELECT at('seek'), next('seek');
 -- Backwards, to one in a segment, to the first.
 SELECT queen.seek('seek', 'g', 7, 'a');
@@ -57,7 +61,7 @@ CALL push_each('seek', 'a', 1);
 SELECT next('seek');
 -- Other groups stay where they are.
 SELECT queen.subscribe('seek', 'other', 'latest');
-SELECT queen.seek('seek', 'g', 1);
+SELECT seek_each(1);
 SELECT at('seek'), at('seek', 'other');
 
 -- A lease is lost, and what was counted is forgotten: attempts, the delay of a nacked message, its error.
@@ -101,7 +105,7 @@ SELECT at('seek');
 ROLLBACK;
 SELECT at('seek');
 BEGIN ISOLATION LEVEL REPEATABLE READ;
-SELECT queen.seek('seek', 'g', 2), queen.seek('seek', 'other', 0);
+SELECT seek_each(2), queen.seek('seek', 'other', 0);
 SELECT at('seek'), at('seek', 'other');
 COMMIT;
 BEGIN ISOLATION LEVEL SERIALIZABLE;
@@ -161,6 +165,6 @@ $$;
 SELECT count(*), count(wrong_start(created_at + interval '1 microsecond' * d)) AS wrong FROM segments, generate_series(-1, 0) d;
 RESET client_min_messages;
 -- An offset that is not retained any more is the first that is.
-SELECT queen.seek('seek times', 'g', 3);
+SELECT queen.seek('seek times', 'g', 3, 'Default', allow_gap => true);
 SELECT committed = (SELECT min(base_offset) - 1 FROM segments) AS first FROM cursors WHERE queue = 'seek times' AND consumer_group = 'g';
 SELECT msg_offset = (SELECT min(base_offset) FROM segments) AS first FROM queen.pop('seek times', 'g');

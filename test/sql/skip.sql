@@ -31,7 +31,7 @@ SELECT * FROM take('q', only_partition => 'a', auto_ack => true);
 CALL queen.erase('q', partition => 'a', containing => '3');
 SELECT queen.skip('q', 'default', 'a'), queen.skip('q', 'default', 'a'), queen.skip('q', 'other', 'a');
 TABLE letters;
-SELECT queen.retry_dead('q', consumer_group => 'other');
+SELECT queen.retry_dead('q', consumer_group => 'other', out_of_order => true);
 SELECT queen.skip('q', 'default', 'a');
 SELECT queen.subscribe('q', 'late', to_json(clock_timestamp()) #>> '{}');
 SELECT queen.skip('q', 'late', 'b');

@@ -14,7 +14,7 @@ $$;
 
 -- Each layer prevails over those below it, option by option, even with the server's own value.
 SELECT count(queen.create_queue('wd layers', 'work', '{"retry_delay_max": 60, "retry_delay": "exponential"}'));
-SELECT declare('{"sources": [{"queue": "wd layers", "options": {"max_delivery_attempts": 7}}], "defaults": "standard"}');
+SELECT declare('{"sources": [{"queue": "wd layers", "options": {"max_delivery_attempts": 7}}], "defaults": {"work": {"max_delivery_attempts": 10, "retry_delay_base": 3, "retry_delay_max": 600, "retry_jitter": 10}}}');
 SELECT chosen('wd layers');
 SELECT count(queen.configure('wd layers', '{"max_delivery_attempts": 5}'));
 SELECT * FROM queen.list_options('wd layers') WHERE name = 'max_delivery_attempts';
@@ -30,7 +30,7 @@ SELECT declare('{"sources": [{"queue": "wd layers", "options": {"max_delivery_at
 SELECT chosen('wd layers');
 
 -- The server computes a retry's delay from the layers.
-SELECT count(queen.create_queue('wd delay', 'work', '{"retry_delay_max": "1 h", "visibility_timeout": "1 h"}')), count(queen.enqueue('wd delay', '1'));
+SELECT count(queen.create_queue('wd delay', 'work', '{"retry_delay_max": "1 h", "retry_jitter": 0, "visibility_timeout": "1 h"}')), count(queen.enqueue('wd delay', '1'));
 SELECT declare('{"sources": [{"queue": "wd delay"}], "defaults": {"work": {"retry_delay_base": "3 h", "retry_delay_max": "1 day"}}}');
 SELECT work('wd delay');
 SELECT report('{"on": 1, "outcome": "retry"}');
@@ -39,7 +39,8 @@ SELECT report('{"on": 1, "outcome": "retry"}');
 SELECT declare('{"sources": [{"queue": "wd fixed", "options": {"retry_delay": 30}}], "defaults": {"work": {"retry_jitter": 20}}}'), chosen('wd fixed');
 
 -- One end of the range of delays moves the other, also one that an earlier release has declared.
-SELECT declare('{"sources": [{"queue": "wd range", "options": {"retry_delay_base": "1 h"}}]}'), chosen('wd range');
+SELECT declare('{"sources": [{"queue": "wd range", "options": {"retry_delay_base": "2 days"}}]}'), chosen('wd range');
+SELECT value, source FROM queen.list_options('wd range') WHERE name = 'retry_delay_max';
 SELECT declare('{"sources": [{"queue": "wd range", "options": {"retry_delay_max": 0.5}}]}'), chosen('wd range');
 
 -- In a log, a library's defaults hold for its own group only.
@@ -72,7 +73,7 @@ CREATE ROLE regress_wd;
 SELECT count(queen.create_queue('wd own', 'work'));
 SELECT count(queen.grant_consumer('regress_wd', q)) FROM unnest('{wd own, wd future, wd log}'::text[]) q;
 SET ROLE regress_wd;
-SELECT jsonb_array_elements(declare('{"defaults": "standard", "sources": [
+SELECT jsonb_array_elements(declare('{"defaults": {"work": {"max_delivery_attempts": 10}}, "sources": [
 	{"queue": "wd layers"}, {"queue": "wd log"}, {"queue": "wd future", "options": {"time_limit": 1}}, {"queue": "wd own", "options": {"time_limit": 1}}]}') -> 'problems') - 'hint';
 RESET ROLE;
 SELECT chosen('wd own');
