@@ -188,6 +188,7 @@ SELECT sum(queen.retry_dead('dead only', partition => p, out_of_order => true)) 
 SELECT queen.delete_dead('dead only', before => 'infinity') > 3 AS others;
 SELECT count(queen.push('dead only', '"d"', 'd'));
 SELECT message FROM queen.pop('dead only', 'good', auto_ack => true);
+SELECT FROM queen.subscribe('dead only', 'new');
 SELECT g, (SELECT string_agg(message::text, ' ' ORDER BY partition) FROM queen.pop('dead only', g, 100, max_partitions => 10, auto_ack => true)) AS got
 FROM unnest(ARRAY['bad', 'worse', 'new']) g;
 SELECT count(*) FROM queen.pop('dead only', 'good', 100, max_partitions => 10, auto_ack => true);

@@ -144,7 +144,7 @@ DECLARE
 	expected bigint := coalesce((SELECT min(base_offset) - 1 FROM segments WHERE created_at >= t), (SELECT max(end_offset) FROM segments));
 	found bigint;
 BEGIN
-	PERFORM queen.seek_to_time('seek times', 'g', t);
+	PERFORM queen.seek_to_time('seek times', 'g', t, allow_gap => true);
 	SELECT committed INTO found FROM cursors WHERE queue = 'seek times';
 	RETURN CASE WHEN found IS DISTINCT FROM expected THEN format('%s: %s instead of %s', t, found, expected) END;
 END
@@ -164,7 +164,7 @@ END
 $$;
 SELECT count(*), count(wrong_start(created_at + interval '1 microsecond' * d)) AS wrong FROM segments, generate_series(-1, 0) d;
 RESET client_min_messages;
--- An offset that is not retained any more is the first that is.
-SELECT queen.seek('seek times', 'g', 3, 'Default', allow_gap => true);
+-- With a gap, an offset that is not retained any more is the first that is.
+SELECT queen.seek('seek times', 'g', 3, 'p', allow_gap => true);
 SELECT committed = (SELECT min(base_offset) - 1 FROM segments) AS first FROM cursors WHERE queue = 'seek times' AND consumer_group = 'g';
 SELECT msg_offset = (SELECT min(base_offset) FROM segments) AS first FROM queen.pop('seek times', 'g');
