@@ -130,6 +130,10 @@ def make_app(url="queen://", **settings):
     def record(self, token):
         note(token, {name: self.request.get(name) for name in ("id", "eta", "traceparent")})
 
+    @task("note_values")
+    def note_values(self, token, *values):
+        note(token, [it if isinstance(it, float) else str(it) for it in values])
+
     def hold(self, token, attentive=False):
         from celery.worker import state
 
@@ -214,7 +218,7 @@ def make_app(url="queen://", **settings):
 
     @task("die_once", retry_on_worker_lost=True, default_retry_delay=0)
     def die_once(self, token):
-        if note(token) == 1:
+        if note(token, self.request.properties.get("queen_dedup_key")) == 1:
             os._exit(1)
 
     @task("die_afterwards", on_success=lambda *_: os._exit(1))
@@ -336,9 +340,22 @@ def make_app(url="queen://", **settings):
             time.sleep(0.05)
         return "aborted"
 
+    @task("end_by_hand")
+    def end_by_hand(self, token, forget=False):
+        self.update_state(state="PROGRESS" if forget else "SUCCESS", meta=7)
+        if forget:
+            self.AsyncResult(self.request.id).forget()
+        note(token)
+        raise Ignore
+
+    @app.task(name="inline_errback", shared=False)
+    def inline_errback(request, error, traceback, token):
+        note(token, sql("SELECT state FROM queen.results WHERE strpos(value::text, %s) > 0", request.id))
+
     @task("extend_chord")
-    def extend_chord(self):
-        self.add_to_chord(add.s(10, 10))
+    def extend_chord(self, *ids):
+        for task_id in ids or [None]:
+            self.add_to_chord(add.s(10, 10).set(task_id=task_id) if task_id else add.s(10, 10))
         return 1
 
     @task("fan_out")

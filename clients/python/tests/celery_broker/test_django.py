@@ -14,7 +14,7 @@ PROJECT = """
 import os, django, django.conf
 {before}
 django.conf.settings.configure(DATABASES={{"default": {{
-    "ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"]}}}})
+    "ENGINE": "django.db.backends.postgresql", "NAME": {database}}}}})
 import celery, contextlib, logging
 django.setup()
 logging.basicConfig()
@@ -35,8 +35,10 @@ def sessions():
 
 @pytest.fixture
 def run(queue):
-    def run(code, before="", backend="queen://", **options):
-        program = PROJECT.format(before=before, queue=queue, backend=backend, options=options) + dedent(code)
+    def run(code, before="", backend="queen://", is_apart=False, **options):
+        database = "'postgres'" if is_apart else "os.environ['PGDATABASE']"
+        program = PROJECT.format(before=before, queue=queue, backend=backend, database=database, options=options)
+        program += dedent(code)
         done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=PATIENCE)
         assert done.returncode == 0, done.stderr
         return done.stdout + done.stderr
@@ -70,13 +72,39 @@ ROLLBACKS = """
 """
 
 
-def test_a_rollback_that_drops_a_task_says_so_unless_it_is_expected(run, queue):
-    assert "Task audit will not run, because its transaction has rolled back" in (output := run(ROLLBACKS))
-    assert "using(None)" in output and len(jobs(queue)) == 2
-    assert run(ROLLBACKS, join_atomic=True) == "committed\n"
+@pytest.mark.parametrize("is_apart", [False, True])
+def test_a_rollback_drops_a_task_unless_it_was_sent_at_once(run, queue, is_apart):
+    assert run(ROLLBACKS, is_apart=is_apart) == "committed\n" and len(jobs(queue)) == 2
 
 
-def test_a_commit_by_hand_is_not_taken_for_a_rollback(run, queue):
+def test_a_task_for_a_separate_broker_follows_the_commit_or_is_refused(run, queue):
+    code = f"""
+        import pg_queen, psycopg
+        broker = psycopg.connect(autocommit=True)
+        def show(): print(*broker.execute("SELECT count(*) FROM queen.list_jobs('{queue}')").fetchone())
+        with transaction.atomic():
+            result = celery.chord([audit.s(), audit.s()])(audit.s())
+            with contextlib.suppress(PermissionError), transaction.atomic():
+                audit.delay()
+                raise PermissionError
+            with contextlib.suppress(pg_queen.Error):
+                result.get(3600)
+            show()
+            broker.execute("SELECT pg_terminate_backend(pid, 100000) FROM pg_stat_activity"
+                           " WHERE application_name = '{queue}'")
+        show()
+        transaction.set_autocommit(False)
+        try:
+            with transaction.atomic():
+                audit.delay()
+        except transaction.TransactionManagementError as error:
+            print(error)
+    """
+    assert run(code, is_apart=True).startswith("0\n2\na task cannot wait for the commit of database 'default'")
+    assert len(jobs(queue)) == 2
+
+
+def test_a_task_joins_a_commit_by_hand(run, queue):
     code = """
         transaction.set_autocommit(False)
         with transaction.atomic():
@@ -89,11 +117,13 @@ def test_a_commit_by_hand_is_not_taken_for_a_rollback(run, queue):
 
 def test_a_send_in_a_failed_transaction_names_the_way_out(run):
     assert "cannot be sent in a transaction that has failed: send it inside" in run("""
-        with contextlib.suppress(DatabaseError), transaction.atomic():
-            try:
-                connection.cursor().execute("SELECT 1 / 0")
-            except DatabaseError:
+        try:
+            with transaction.atomic():
+                with contextlib.suppress(DatabaseError):
+                    connection.cursor().execute("SELECT 1 / 0")
                 audit.delay()
+        except DatabaseError as error:
+            print(error)
     """)
 
 

@@ -45,9 +45,9 @@ def test_a_later_release_with_known_internals_works_with_a_warning(app, queue, t
 
 @since_5_7
 def test_retry_on_worker_lost_leaves_no_dead_letter_beside_its_retry(app, prefork):
-    result = app.send_task("die_once", [token := unique()], queue=prefork.queue)
+    result = app.send_task("die_once", [token := unique()], queue=prefork.queue, dedup_key=token)
     until(lambda: len(runs(token)) == 2 and job_of(prefork.queue, result).get("state") != "running")
-    assert not job_of(prefork.queue, result)
+    assert not job_of(prefork.queue, result) and runs(token) == [token] * 2
 
 
 @since_5_7

@@ -4,7 +4,7 @@ import psycopg
 import pytest
 from celery.exceptions import TaskRevokedError
 from shop import make_app, sql
-from workers import PATIENCE, dead_letter, job_of, jobs, open_gate, runs, unique, until
+from workers import PATIENCE, Worker, create_queue, dead_letter, job_of, jobs, open_gate, runs, unique, until
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
@@ -138,8 +138,34 @@ def test_a_retry_with_another_queue_or_key_or_a_distant_time_is_a_new_job(app, p
         return [job["state"] for job in jobs(queue) + jobs(prefork.queue) if result.id in str(job["message"])]
 
     assert retry({"queue": queue}) == retry({"key": "bob"}) == retry({"countdown": 10**9}) == ["scheduled"]
-    assert retry({}, dedup_key=unique()) == ["scheduled"]
+    assert retry({"dedup_key": None}, dedup_key=unique()) == ["scheduled"]
     assert retry({"dedup_key": (key := unique())}, dedup_key=key) == ["retrying"]
+
+
+def test_a_retry_keeps_its_dedup_key(app, prefork):
+    options = {"kwargs": {"token": unique(), "countdown": 3600}, "queue": prefork.queue, "dedup_key": unique()}
+    first = app.send_task("retry_once", **options)
+    until(lambda: job_of(prefork.queue, first).get("state") in ("scheduled", "retrying"))
+    assert not job_of(prefork.queue, app.send_task("retry_once", **options))
+
+
+@pytest.mark.any_celery
+def test_a_key_that_outlasts_its_job_drops_a_later_task_but_no_retry(app):
+    of_queue, of_call = create_queue(dedup_until="window"), create_queue()
+    sends = [(of_queue, {}, {}), (of_queue, {"key": "bob"}, {}), (of_call, {"key": "bob"}, {"dedup_window": 3600})]
+    with Worker(f"{of_queue},{of_call}"):
+        for queue, retry, first in sends:
+            options = {"queue": queue, "dedup_key": (token := unique()), **first}
+            app.send_task("retry_once", [token], {"countdown": 0, **retry}, **options).get(PATIENCE)
+            until(lambda queue=queue: not jobs(queue))
+            app.send_task("retry_once", [token], {"countdown": 3600}, **options)
+            assert not jobs(queue) and len(runs(token)) == 2
+
+
+def test_a_number_from_sql_keeps_its_digits(solo):
+    message = f'{{"task": "note_values", "args": ["{(token := unique())}", 12345678.123456789012, 0.5]}}'
+    sql("SELECT queen.enqueue(%s, %s::jsonb)", solo.queue, message)
+    assert until(lambda: runs(token)) == [["12345678.123456789012", 0.5]]
 
 
 def test_a_dead_letter_gets_its_retries_back(app, threads):

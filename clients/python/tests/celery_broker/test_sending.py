@@ -73,7 +73,7 @@ def test_eta_and_countdown_make_scheduled_jobs(app, queue):
 
 def test_expires_is_no_time_to_live(app, queue):
     app.send_task("add", queue=queue, expires=600)
-    assert sql("SELECT expires_at - enqueued_at > '1 day' FROM queen.list_jobs(%s)", queue) == [(True,)]
+    assert sql("SELECT expires_at IS NULL FROM queen.list_jobs(%s)", queue) == [(True,)]
 
 
 @pytest.mark.parametrize(("order", "first", "last"), [("amqp", "low", "high"), ("redis", "high", "low")])
@@ -129,9 +129,8 @@ with transaction.atomic():
 with transaction.atomic():
     app.send_task("committed", queue="{queue}")
 """
-    log = subprocess.run([sys.executable, "-c", program], check=True, stderr=subprocess.PIPE, text=True).stderr
-    assert [job["message"]["task"] for job in jobs(queue)] == ["in another database", "at once", "committed"]
-    assert "do not commit with the transactions of Django's database 'other'" in log
+    subprocess.run([sys.executable, "-c", program], check=True)
+    assert [job["message"]["task"] for job in jobs(queue)] == ["at once", "committed"]
 
 
 def test_sending_survives_the_loss_of_its_connection(queue):

@@ -4,11 +4,12 @@ import struct
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
+import psycopg
 import pytest
 from celery import chord, group
 from kombu import Connection, Exchange, Producer, Queue
 from shop import make_app, sql
-from workers import PATIENCE, Role, Worker, jobs, unique, until
+from workers import PATIENCE, Process, Role, Worker, jobs, runs, unique, until
 
 from pg_queen.celery import ConnectionLost, Unroutable
 
@@ -24,11 +25,34 @@ def url():
     [
         ("global_keyprefix", "queen.tenant"),
         ("queue_name_prefix", "queen.tenant"),
-        ("visibility_timeout", "leases"),
         ("priority_steps", '"priorities"'),
         ("join_atomics", "did you mean 'join_atomic'"),
-        ("region", "another broker"),
+        ("ssl", "sslmode"),
     ],
+)
+def test_a_transport_option_whose_neglect_does_harm_is_refused(queue, option, hint):
+    with pytest.raises(ValueError, match=f"{option}.*{hint}") as refusal:
+        make_app(broker_transport_options={option: "secret"}).send_task("add", queue=queue)
+    assert "secret" not in str(refusal.value) and not jobs(queue)
+
+
+@pytest.mark.parametrize(
+    ("kind", "settings", "named"),
+    [
+        ("Worker", {"broker_transport_options": {"global_keyprefix": "staging:"}}, "global_keyprefix"),
+        ("Worker", {"broker_codec": "shop.codec"}, "broker_codec"),
+        ("Beat", {"beat_schedule": {"a": {"task": "add", "schedule": 1, "options": {"ttl": 5}}}}, "the option 'ttl'"),
+    ],
+)
+@pytest.mark.any_celery
+def test_a_process_with_such_a_setting_does_not_start(tmp_path, kind, settings, named):
+    with Process(kind, settings, **{"schedule": f"{tmp_path}/beat"} if kind == "Beat" else {}) as process:
+        assert process.wait() == 1 and "queen cannot honour" in process.log() and named in process.log()
+
+
+@pytest.mark.parametrize(
+    ("option", "hint"),
+    [("visibility_timeout", "leases"), ("max_connection", "did you mean"), ("region", "another broker")],
 )
 def test_a_transport_option_without_effect_is_warned_of_once(url, queue, caplog, option, hint):
     for _ in range(2):
@@ -42,24 +66,37 @@ def test_a_transport_option_without_effect_is_warned_of_once(url, queue, caplog,
     [
         ("dedupe_key", "a", "did you mean 'dedup_key'"),
         ("delay", 60, "countdown"),
-        ("max_retries", 1, "decorator"),
         ("on_duplicate", "replace", "dedup_key"),
         ("priority", "urgent", "three priorities"),
         ("expiration", 5, "expires"),
-        ("immediate", True, "consumer"),
     ],
 )
+def test_an_option_of_a_task_whose_neglect_does_harm_is_refused(app, queue, option, value, hint):
+    with pytest.raises(ValueError, match=f"{option}.*{hint}"):
+        app.send_task("add", queue=queue, **{option: value})
+    assert not jobs(queue)
+
+
+def test_such_an_option_does_not_cost_a_task_its_retry(app, solo):
+    app.send_task("retry_once", [token := unique()], {"countdown": 0, "delay": 60}, queue=solo.queue)
+    until(lambda: len(runs(token)) == 2 and "queen ignores the option 'delay'" in solo.log())
+
+
+@pytest.mark.parametrize("option, value, hint", [("max_retries", 1, "decorator"), ("immediate", True, "consumer")])
 def test_an_option_of_a_task_without_effect_is_warned_of(url, queue, caplog, option, value, hint):
     make_app(url).send_task("add", queue=queue, **{option: value})
     [warning] = caplog.messages
     assert option in warning and hint in warning
 
 
-def test_arguments_of_queues_and_exchanges_are_warned_of(url, queue, caplog):
-    exchange = Exchange(unique(), "x-delayed-message", arguments={"alternate-exchange": "rest"})
+def test_arguments_of_queues_and_exchanges_are_refused_or_warned_of(url, queue, caplog):
+    exchange = Exchange(unique(), arguments={"alternate-exchange": "rest"})
     with Connection(url) as conn:
-        Queue(queue, exchange, message_ttl=5, max_priority=3, binding_arguments={"x-match": "all"})(conn).declare()
-    for name in ("x-delayed-message", "alternate-exchange", "x-message-ttl", "x-max-priority", "x-match"):
+        for entity in Exchange(unique(), "x-delayed-message"), Queue(queue, message_ttl=5):
+            with pytest.raises(ValueError, match="x-delayed-message|x-message-ttl"):
+                entity(conn).declare()
+        Queue(queue, exchange, max_priority=3, binding_arguments={"x-match": "all"})(conn).declare()
+    for name in ("alternate-exchange", "x-max-priority", "x-match"):
         assert name in caplog.text
 
 
@@ -103,6 +140,8 @@ def test_broker_use_ssl_and_the_timeout_become_parameters_of_libpq(monkeypatch):
         assert keywords(broker_use_ssl=tls) == {"sslmode": "verify-full", "sslrootcert": __file__}
     with pytest.raises(ValueError, match="sslmode=prefer"):
         keywords("queen://?sslmode=prefer", broker_use_ssl=True)
+    with pytest.raises(ValueError, match="sslmode=require"):
+        keywords("queen://?sslmode=require", broker_use_ssl={"ca_certs": __file__})
     with pytest.raises(ValueError, match="does not exist"):
         keywords(broker_use_ssl={"ca_certs": "missing.pem"})
     monkeypatch.setenv("PGSSLMODE", "verify-ca")
@@ -141,6 +180,16 @@ def test_a_tenant_keeps_the_tasks_and_commands_of_two_applications_apart(app, so
     assert app.send_task("add", [2, 2], queue=solo.queue).get(PATIENCE) == 4 and not result.ready()
     with Worker(solo.queue, "solo", settings=role.settings):
         assert result.get(PATIENCE) == 3
+
+
+@pytest.mark.any_celery
+def test_replies_arrive_although_their_log_has_another_group():
+    role = Role()
+    sql(f"ALTER ROLE {role.name} SET queen.tenant = '{uuid.uuid4()}'")
+    with psycopg.connect(user=role.name) as conn:
+        conn.execute("SELECT queen.subscribe('celery.replies', 'audit')")
+    with Worker("celery", "solo", settings=role.settings):
+        assert make_app(role.settings["broker_url"]).send_task("add", [1, 2]).get(PATIENCE) == 3
 
 
 def test_broker_use_ssl_is_not_warned_of_if_the_url_agrees():

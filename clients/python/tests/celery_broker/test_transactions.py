@@ -29,13 +29,14 @@ def sent(queue):
 
 def with_sqlalchemy(kind, test, **options):
     async def run():
-        engine = create_async_engine("postgresql+asyncpg://", **options)
+        # That database lacks the extension.
+        engine = create_async_engine(f"postgresql+asyncpg:///{'postgres' if kind == 'apart' else ''}", **options)
         if kind == "scoped":
             from sqlalchemy.ext.asyncio import async_scoped_session  # from 1.4.19 on
 
             conn = async_scoped_session(lambda: AsyncSession(engine), asyncio.current_task)
         else:
-            conn = AsyncSession(engine) if kind == "session" else await engine.connect()
+            conn = AsyncSession(engine) if kind != "connection" else await engine.connect()
         try:
             async with using(conn):
                 await test(conn)
@@ -46,7 +47,9 @@ def with_sqlalchemy(kind, test, **options):
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("kind", ["session", pytest.param("scoped", marks=pytest.mark.any_celery), "connection"])
+@pytest.mark.parametrize(
+    "kind", ["session", pytest.param("scoped", marks=pytest.mark.any_celery), "connection", "apart"]
+)
 def test_a_task_follows_the_transactions_and_savepoints_of_asynchronous_sqlalchemy(send, sent, kind):
     async def test(conn):
         send("rolled back")
@@ -141,6 +144,26 @@ def test_a_task_commits_and_rolls_back_with_a_scoped_session(send, sent):
         send("committed")
         session.commit()
     assert sent() == ["committed"]
+
+
+@pytest.mark.parametrize("url", ["postgresql+psycopg2:///postgres", "sqlite://"])
+def test_a_task_follows_the_commit_of_a_session_whose_database_is_not_the_broker_s(send, sent, url):
+    with orm.Session(create_engine(url)) as session, using(session):
+        send("rolled back")
+        session.rollback()
+        with session.begin_nested():
+            send("1 released")
+        savepoint = session.begin_nested()
+        with session.begin_nested():
+            send("released, then undone")
+        savepoint.rollback()
+        send("2 last")
+        assert not sent()
+        session.commit()
+        send("closed without a commit")
+    with orm.Session(create_engine(url, isolation_level="AUTOCOMMIT")) as session, using(session):
+        send("3 at once")
+    assert [name[0] for name in sent()] == list("123")
 
 
 def test_a_connection_to_other_queues_than_the_broker_s_is_warned_of(send, caplog):

@@ -17,6 +17,7 @@ from .._calls import Call
 from .._drivers import _is_instance
 from .._sqlalchemy import _may_have_several_binds
 from ..errors import Error
+from ._later import autocommits, execute_unless_apart
 from ._log import logger
 
 _SQLALCHEMY = "sqlalchemy.ext.asyncio"
@@ -48,7 +49,7 @@ class AsyncSender:
         self._loop = loop
         # Its scope is usually the current asyncio task, which is not the one that runs a thread's statement.
         self._conn = conn() if _is_instance(conn, _SQLALCHEMY, "async_scoped_session") else conn
-        self._sync = getattr(self._conn, "sync_session", None) or getattr(self._conn, "sync_connection", None)
+        self.sync = getattr(self._conn, "sync_session", None) or getattr(self._conn, "sync_connection", None)
         self._turn = asyncio.Lock()
         self.is_closed = False
 
@@ -56,13 +57,13 @@ class AsyncSender:
         self._check_open()
         if _running_loop() is not self._loop:
             asyncio.run_coroutine_threadsafe(self._send_for_thread(call), self._loop).result()
-        elif self._sync is None:
+        elif self.sync is None:
             raise TypeError(f"Celery cannot await this asynchronous connection, so the task was not sent: {_ADVICE}")
         elif type(sys.modules["greenlet"].getcurrent()).__module__.startswith("sqlalchemy."):
             # In run_sync and in event handlers, SQLAlchemy does the awaiting.
-            _send_now(self._sync, call)
+            _send_now(self.sync, call)
         else:
-            _defer(self._sync, call)
+            _defer(self.sync, call)
 
     def _check_open(self) -> None:
         """A thread goes on when its request is cancelled, and an asyncio task inherits the block that started it."""
@@ -72,7 +73,7 @@ class AsyncSender:
     async def _send_for_thread(self, call: Call[Any]) -> None:
         async with self._turn:
             self._check_open()
-            if self._sync is None:
+            if self.sync is None:
                 await _drivers.execute_async(self._conn, call)
             else:
                 await self._conn.run_sync(_send_now, call)
@@ -80,12 +81,12 @@ class AsyncSender:
 
 def _send_now(owner: Any, call: Call[Any]) -> None:
     _flush(owner)
-    _drivers.execute(owner, call)
+    execute_unless_apart(owner, call)
 
 
 def _defer(owner: Any, call: Call[Any]) -> None:
     is_session = not hasattr(owner, "exec_driver_sql")
-    if _commits_unseen(owner) if is_session else _autocommits(owner):
+    if _commits_unseen(owner) if is_session else autocommits(owner):
         raise TypeError(
             "a task can wait for the commit only of a session that is bound to one engine, or of a connection, and not"
             f" with AUTOCOMMIT: {_ADVICE}"
@@ -99,17 +100,11 @@ def _defer(owner: Any, call: Call[Any]) -> None:
     _pending[owner].append(call)
 
 
-def _autocommits(bind: Any) -> bool:
-    """Takes an engine or a connection. Versions 1.4 and 2 keep the argument of create_engine in different places."""
-    default = getattr(bind.dialect, "_on_connect_isolation_level", None) or getattr(bind.dialect, "isolation_level", "")
-    return str(bind.get_execution_options().get("isolation_level", default)).upper() == "AUTOCOMMIT"
-
-
 def _commits_unseen(session: Any) -> bool:
     """Might the session's data be committed without a commit of the session?"""
     if not _is_instance(session.bind, "sqlalchemy.engine", "Engine") or _may_have_several_binds(session):
         return True
-    return any(map(_autocommits, [session.bind, *getattr(session.get_transaction(), "_connections", ())]))
+    return any(map(autocommits, [session.bind, *getattr(session.get_transaction(), "_connections", ())]))
 
 
 def _flush(owner: Any, conn: Any = None) -> None:
@@ -118,7 +113,7 @@ def _flush(owner: Any, conn: Any = None) -> None:
     _pending[owner] = deque()  # these statements fire events, too
     try:
         while calls:
-            _drivers.execute(conn or owner, calls[0])
+            execute_unless_apart(owner, calls[0], conn)
             calls.popleft()
     finally:
         _pending[owner] = calls  # after an error, another commit must fail as well

@@ -205,15 +205,20 @@ def subscribe(log: str, group: str) -> Call[Any]:
     return Call("SELECT queen.subscribe(%s::text, %s::text, 'latest', '2 minutes')", [log, group])
 
 
+def subscribe_to_replies(log: str) -> Call[Any]:
+    return Call("SELECT queen.subscribe(%s::text, 'default', 'earliest')", [log])
+
+
 def unsubscribe(log: str, group: str) -> Call[Any]:
     return Call("SELECT queen.unsubscribe(%s::text, %s::text)", [log, group])
 
 
 def pop(log: str, group: str, partition: str | None, count: int) -> Call[list[Entry]]:
+    scope = [] if partition is None else [partition]
     return Call(
         f"SELECT message::text, message_id::text, headers::text, encode(payload, 'base64'), {TRANSIENT}"
-        " FROM queen.pop(%s::text, %s::text, %s::text::int, %s::text, auto_ack => true)",
-        [log, group, str(count), partition],
+        f" FROM queen.pop(%s::text, %s::text, %s::text::int{', %s::text' * len(scope)}, auto_ack => true)",
+        [log, group, str(count), *scope],
         lambda rows: [Entry(*row[:4]) for row in rows],
     )
 

@@ -130,8 +130,9 @@ class Channel(StdChannel):
             if type == "headers":
                 raise NotImplementedError("queen has direct, topic and fanout exchanges, but none of type headers")
             if type and type not in ("direct", "topic", "fanout"):
-                self.database.warn_ignored([(f"the type {type!r} of exchange {exchange!r}", "it routes as direct")])
-            self.database.warn_ignored(_ignored.of_arguments(f"exchange {exchange!r}", arguments))
+                what, hint = f"the type {type!r} of exchange {exchange!r}", "use direct, topic or fanout"
+                _publishing.review(self.database, [_ignored.Harmful(what, hint)])
+            _publishing.review(self.database, _ignored.of_arguments(f"exchange {exchange!r}", arguments))
             self._router.declare(exchange, type or "direct")
         elif self._router.type_of(exchange) is None:
             raise ChannelError(f"NOT_FOUND - no exchange {exchange!r}", (40, 10), "Channel.exchange_declare", "404")
@@ -165,7 +166,7 @@ class Channel(StdChannel):
                 raise ChannelError(f"NOT_FOUND - no queue {queue!r}", (50, 10), "Channel.queue_declare", "404")
             return Declared(queue, sum(counts), 0)
         if not is_built_in(queue):
-            self.database.warn_ignored(_ignored.of_arguments(f"queue {queue!r}", arguments))
+            _publishing.review(self.database, _ignored.of_arguments(f"queue {queue!r}", arguments))
         if exclusive:
             self._exclusive.add(queue)
         if auto_delete or exclusive:
@@ -177,7 +178,7 @@ class Channel(StdChannel):
     def queue_bind(
         self, queue: str, exchange: str = "", routing_key: str = "", arguments: Arguments = None, **_: Any
     ) -> None:
-        self.database.warn_ignored(_ignored.of_arguments(f"a binding of queue {queue!r}", arguments))
+        _publishing.review(self.database, _ignored.of_arguments(f"a binding of queue {queue!r}", arguments))
         routing_key, type = routing_key or "", self._router.type_of(exchange) or "direct"
         if type == "direct" and is_reply_address(routing_key) and queue.startswith(routing_key):
             return
@@ -281,7 +282,7 @@ class Channel(StdChannel):
         message.exchange, message.routing_key = exchange or "", routing_key or ""
         message.properties = dict(message.properties)
         settings = _migration.adopt(message) if _migration.is_migrating() else self.settings
-        self.database.warn_ignored(_ignored.of_message(message, options))
+        _publishing.review(self.database, _ignored.of_message(message, options))
         if not _publishing.publish(self.database, settings, message) and mandatory:
             error = _publishing.Unroutable(f"no queue is bound to {exchange!r} for the key {routing_key!r}")
             if not self.events["basic_return"]:
@@ -301,7 +302,7 @@ class Channel(StdChannel):
     def basic_consume(
         self, queue: str, no_ack: bool, callback: Callback, consumer_tag: str, arguments: Arguments = None, **_: Any
     ) -> str:
-        self.database.warn_ignored(_ignored.of_arguments(f"a consumer of queue {queue!r}", arguments))
+        _publishing.review(self.database, _ignored.of_arguments(f"a consumer of queue {queue!r}", arguments))
         loop, feed = self._transport.loop, self._feed(queue)
         takes_jobs = not feed or (feed.is_shared and _node.node_using(self._transport) is not None)
         if feed:

@@ -8,13 +8,15 @@ import json
 import os
 import re
 import threading
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from functools import cache
 from typing import Any, TypeVar, cast
 from weakref import WeakSet
 
 import psycopg
+from kombu.exceptions import OperationalError
 from psycopg.conninfo import conninfo_to_dict
 
 from .. import _drivers
@@ -28,6 +30,8 @@ from ._log import logger, warn_later
 T = TypeVar("T")
 
 _NO_DEADLINE = 7 * 86400.0
+# As long as Celery tries a send again by default.
+_PAUSES = 0.0, 0.2, 0.2, 0.2
 
 
 class ConnectionLost(Error, ConnectionError):
@@ -36,6 +40,18 @@ class ConnectionLost(Error, ConnectionError):
 
 def is_permanent(error: Exception) -> bool:
     return isinstance(error, NotAllowed | NotInstalled | Outdated) or (sqlstate(error) or "")[:2] in ("22", "42")
+
+
+def retrying(call: Callable[[], T], may_repeat: bool = True) -> T:
+    """For a statement that Celery does not try again itself."""
+    for pause in _PAUSES if may_repeat else _PAUSES[:1]:
+        if pause:
+            time.sleep(pause)
+        try:
+            return call()
+        except ConnectionLost as error:
+            lost = error
+    raise OperationalError(str(lost)) from lost
 
 
 class Database:
@@ -135,6 +151,13 @@ class Database:
         has_rows = cast(object, call.parse) is not list
         text = self.run(_statement(call.sql, has_rows), params, _NO_DEADLINE if patiently else 0)
         return call.parse(_parse_rows(text) if has_rows and text else [])
+
+    def pop_replies(self, log: str, call: Call[T]) -> T:
+        """A pop creates its group only if the log has no other, such as that of a monitor."""
+        with suppress(psycopg.errors.UndefinedObject):
+            return self.execute(call)
+        self.execute(_calls.subscribe_to_replies(log))
+        return self.execute(call)
 
     def declare_log(self, log: str) -> None:
         """Declares the options once. A role that may not do so, or may not create the queue, takes it as it is."""

@@ -78,6 +78,8 @@ class Ending:
     results: list[Write] = field(default_factory=list)
     # Another result backend has failed.
     has_lapsed: bool = False
+    # The request of a task whose process has died, which the main process retries.
+    lost_request: Any = None
 
     def all_results(self) -> list[Write]:
         return [self.progress, *self.results] if self.progress else self.results

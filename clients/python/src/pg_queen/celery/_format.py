@@ -20,6 +20,7 @@ from kombu.utils import json as kombu_json
 
 from .._codec import Codec, seal, unseal
 from .._encoding import TYPE_HEADER
+from .._json import exact_number, from_json
 from ..errors import EncodeError, storable
 from ._calls import Entry, Job, to_json
 from ._result_calls import HEADER as RESULTS_HEADER
@@ -38,6 +39,8 @@ _TASK_DEFAULTS: dict[str, Any] = {
 }
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 _CHANGED_NUMBER = re.compile(r"NaN|Infinity|e\+|-0\.0")
+# A job that was added in SQL can have numbers that no float holds. They reach the task as kombu carries a Decimal.
+_for_kombu = json.JSONEncoder(default=kombu_json.JSONEncoder().default).encode
 
 
 class NoPriority(int):
@@ -157,8 +160,8 @@ def _seal(codec: Codec, job: dict[str, Any], envelope: dict[str, Any]) -> bool:
 def encode(parts: Parts, options: dict[str, Any], codec: Codec | None) -> str:
     """Returns an element for queen.enqueue_many."""
     job = dict(options)
-    if isinstance(parts.headers.get("id"), UUID):
-        parts.headers["id"] = str(parts.headers["id"])
+    if isinstance(task_id := parts.headers.get("id"), UUID | bytes):
+        parts.headers["id"] = task_id.decode(errors="replace") if isinstance(task_id, bytes) else str(task_id)
     headers = dict(parts.headers)
     outer = {name: headers.pop(name) for name in _TRACE_HEADERS if isinstance(headers.get(name), str)}
     if RESULTS_HEADER in headers:
@@ -210,9 +213,13 @@ def without_retries(job: Job) -> str:
 
 def _loads(text: str, key_order: list[list[str]] | None) -> Any:
     if not key_order:
-        return json.loads(text)
+        return from_json(text)
     orders = {frozenset(keys): keys for keys in key_order}
-    return json.loads(text, object_hook=lambda value: {key: value[key] for key in orders.get(frozenset(value), value)})
+
+    def reorder(value: dict[str, Any]) -> dict[str, Any]:
+        return {key: value[key] for key in orders.get(frozenset(value), value)}
+
+    return json.loads(text, object_hook=reorder, parse_float=exact_number)
 
 
 def decode_headers(row: Job | Entry) -> Parts:
@@ -222,7 +229,8 @@ def decode_headers(row: Job | Entry) -> Parts:
 
 def decode(row: Job | Entry, codec: Codec | None) -> Parts:
     """Also reads jobs that were added in SQL, which have no header "kombu". Raises what `unseal` does."""
-    stored = kombu_json.loads(row.headers or "{}")
+    headers = row.headers or "{}"
+    stored = kombu_json.loads(headers if '"kombu"' in headers else _for_kombu(from_json(headers)))
     stored.pop("celery_task_id", None)
     envelope = stored.pop("kombu", {})
     if isinstance(envelope, str):
@@ -256,7 +264,7 @@ def decode(row: Job | Entry, codec: Codec | None) -> Parts:
         if stored.get(TYPE_HEADER, message["task"]) != message["task"]:
             parts.headers[TYPE_HEADER] = stored[TYPE_HEADER]  # for its retries
     else:
-        parts.body = json.dumps(message)
+        parts.body = _for_kombu(message)
     return parts
 
 
@@ -290,7 +298,7 @@ def _read_task(message: dict[str, Any], parts: Parts, default_id: str) -> None:
     args, kwargs = message.get("args", []), message.get("kwargs", {})
     if not isinstance(args, list) or not isinstance(kwargs, dict):
         raise ValueError('"args" must be an array, and "kwargs" an object')
-    parts.body = json.dumps([args, kwargs, {**_EMPTY_CANVAS, **message.get("canvas", {})}])
+    parts.body = _for_kombu([args, kwargs, {**_EMPTY_CANVAS, **message.get("canvas", {})}])
     parts.content_type, parts.content_encoding = _JSON, "utf-8"
     parts.headers.pop("compression", None)
     if parts.headers["task"] == JOIN_TASK:

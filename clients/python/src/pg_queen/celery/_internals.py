@@ -40,7 +40,7 @@ def refuse_unknown(pool_class: type) -> None:
     """Exits, because Celery would only log an exception from a signal's receiver, and go on."""
     wanted = dict(_OF_ALL_POOLS)
     if _release() >= (5, 7):
-        wanted["celery.worker.request:Request"] += " _retry_worker_lost _success_was_stored:"
+        wanted["celery.worker.request:Request"] += " _context _retry_worker_lost _success_was_stored:"
     for base in pool_class.__mro__:
         wanted |= _BY_POOL.get(base.__module__, {})
     changed = [

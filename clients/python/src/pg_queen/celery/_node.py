@@ -138,14 +138,15 @@ def _on_worker_init(sender: Any, **_: Any) -> None:
     _node_name, _worker_pid = sender.hostname, os.getpid()
     # A new worker must learn from the others which tasks are revoked.
     Mingle.compatible_transports.add("queen")
-    if sender.app.connection_for_read().transport.driver_type == "queen":
-        try:
-            Node(sender)
-        except Exception as error:
-            sys.exit(str(error))  # Celery would only log an exception, and go on
-        for number in quiet_signals():
-            with suppress(ValueError):  # a test runs the worker in a thread
-                signal.signal(number, lambda *_: _on_signal() if in_main_process() else None)
+    try:
+        if sender.app.connection_for_read().transport.driver_type != "queen":
+            return
+        Node(sender)
+    except Exception as error:
+        sys.exit(str(error))  # Celery would only log an exception, and go on
+    for number in quiet_signals():
+        with suppress(ValueError):  # a test runs the worker in a thread
+            signal.signal(number, lambda *_: _on_signal() if in_main_process() else None)
 
 
 @signals.celeryd_after_setup.connect

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from datetime import datetime, timezone
+from functools import partial
 from typing import Any
 
 from psycopg.errors import UndefinedObject
 
-from .._encoding import to_name
+from .._django import is_in_test_case
+from .._encoding import interval, to_name
 from .._tracing import with_trace
 from ..errors import Error, NotAllowed, storable
-from . import _atomic, _calls, _ending, _forks, _format, _node, _tasks
+from . import _atomic, _calls, _ending, _forks, _format, _migration, _node, _tasks
 from ._database import ConnectionLost, Database
 from ._format import Parts
-from ._ignored import JOB_OPTIONS
+from ._ignored import JOB_OPTIONS, Harmful, refuse_harmful
+from ._later import Atomics
 from ._routing import is_reply_address, router_for
 from ._settings import Settings
 from ._transactions import UNCHOSEN, chosen_connection, send_in, test_connection, transaction_for
@@ -24,6 +27,14 @@ from ._transactions import UNCHOSEN, chosen_connection, send_in, test_connection
 
 class Unroutable(Error):
     """No queue is bound to the exchange and routing key of a task. It was not sent."""
+
+
+def review(database: Database, findings: Iterable[tuple[str, str]]) -> None:
+    """It is too late to refuse what a task sends as it ends, or what is only being moved."""
+    if found := list(findings):
+        if not (_ending.current(database.fingerprint) or _migration.is_migrating()):
+            refuse_harmful(found)
+        database.warn_ignored(found)
 
 
 def _send(
@@ -42,10 +53,14 @@ def _send(
     if ending and (cause == "retry" or (conn is None and chosen is UNCHOSEN)):
         fields = json.loads(job)
         (ending.retries if cause == "retry" else ending.sends).extend({**fields, "queue": it} for it in queues)
+    elif ending and isinstance(conn, Atomics):
+        conn.follow(partial(ending.sends.extend, [{**json.loads(job), "queue": it} for it in queues]))
     elif queues:
         send_in(conn, database, _calls.enqueue(queues, job))
         if parts.is_task and conn is not None and chosen is UNCHOSEN and test_connection.get() is None:
-            _atomic.note_joined(conn, database, parts.headers["task"], parts.headers["id"], settings.expects_rollbacks)
+            first = conn.conns[0] if isinstance(conn, Atomics) else conn
+            if _atomic.runs_hooks(first) and (first is not conn or not is_in_test_case(conn)):
+                _atomic.note_uncommitted(first, parts.headers["task"], parts.headers["id"])
     if log:
         with _outlasting_outage(database, log, "Default", job):
             database.declare_log(log)
@@ -79,8 +94,10 @@ def _options(parts: Parts, lowest_first: bool) -> dict[str, Any]:
     for name in JOB_OPTIONS:
         if (value := properties.pop(name, None)) is not None:
             options[name] = to_name(value)
-    if "dedup_key" in options:
-        # A delivery does not show the key, and a retry without it must be another job.
+    if (window := properties.pop("dedup_window", None)) is not None:
+        options["dedup_window"] = interval(window)  # the key outlasts the job, so a retry must not carry it
+    elif "dedup_key" in options:
+        # A delivery does not show the key, which a retry keeps.
         properties["queen_dedup_key"] = options["dedup_key"]
     if options.get("on_duplicate", "drop") not in ("drop", "replace", "error"):
         raise ValueError('on_duplicate must be "drop", "replace" or "error"')
@@ -101,7 +118,7 @@ def publish(database: Database, settings: Settings, parts: Parts) -> bool:
     is_event = is_transient and not is_task and "hostname" in parts.headers
     is_notice = is_event or parts.exchange.endswith(".pidbox")
     # A retry is followed by an exception, which rolls the task's own transaction back. The retry must outlive that.
-    transactional = not is_notice and not (parts.is_task and _tasks.continue_current_task(parts))
+    transactional = not is_notice and not (parts.is_task and _tasks.continue_current_task(parts, database.fingerprint))
     if is_task:
         parts.headers = dict(with_trace(parts.headers) or {})
         _forks.keep_from_children(parts.properties.get("reply_to"))
@@ -125,7 +142,7 @@ def publish(database: Database, settings: Settings, parts: Parts) -> bool:
         parts.jobs_in = queues
     if not queues:
         hint = "temporary queues have no keys. Send the task to a queue by its name"
-        database.warn_ignored((f"{name} for exchange {exchange!r}", hint) for name in JOB_OPTIONS if name in options)
+        review(database, [Harmful(f"{it} for exchange {exchange!r}", hint) for it in JOB_OPTIONS if it in options])
     elif _tasks.duplicates_current_task(parts, options) and not _ending.current(database.fingerprint):
         what = f"A running task has sent another to {queues[0]!r} under its own dedup_key, so that one is dropped"
         database.warn_once(what, "if it is to run next, give it a countdown above zero")

@@ -134,7 +134,7 @@ class Replies:
     def _fetch(self, log: str, feeds: dict[Feed, Mailbox]) -> None:
         news = self._listener.news if log == _calls.REPLIES else None
         addresses = {str(feed.target.partition) for feed in feeds}
-        for address, entry in self._database.execute(_calls.pop_replies(log, addresses, BATCH)):
+        for address, entry in self._database.pop_replies(log, _calls.pop_replies(log, addresses, BATCH)):
             self.unread(address).append(entry)
             self._active_at = monotonic()
         for feed, mailbox in feeds.items():

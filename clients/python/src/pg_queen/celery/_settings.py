@@ -43,7 +43,6 @@ class Settings:
             raise ValueError('the transport option "priorities" must be "amqp" (9 is highest) or "redis" (0 is)')
         self.lowest_first: bool = priorities == "redis"
         self.joins_atomic = _flag(options, "join_atomic", True)
-        self.expects_rollbacks = "join_atomic" in options
         self.idle_timeout = _idle_timeout(options.get("idle_timeout", DEFAULT_IDLE_TIMEOUT))
         self.pool_size = _pool_size(options.get("max_connections") or DEFAULT_SIZE)
         self._codec, self._has_codec_option = _take_codec(client), "codec" in options
@@ -53,6 +52,7 @@ class Settings:
             self.keywords["connect_timeout"] = max(round(float(client.connect_timeout)), 1)
         if client.ssl:
             self._use_tls(client.ssl)
+        _ignored.refuse_harmful(self.ignored)
 
     @property
     def codec(self) -> Codec | None:
@@ -62,17 +62,17 @@ class Settings:
         return _url.parameter(self.conninfo, keyword) or os.environ.get(f"PG{keyword.upper()}")
 
     def _use_tls(self, setting: object) -> None:
-        if mode := _url.parameter(self.conninfo, "sslmode"):
-            if mode not in _TLS_MODES:
-                raise ValueError(f"broker_use_ssl demands TLS, but the URL has sslmode={mode}: remove one of them")
-            if setting is not True:
-                self.ignored.append(("broker_use_ssl", "the URL's sslmode prevails. Name any certificates there, too"))
-            return
         if not isinstance(setting, Mapping | int):
             raise ValueError(f"broker_use_ssl must be True, False or a dict, not of type {type(setting).__name__}")
         given = setting if isinstance(setting, Mapping) else {}
         options = {name.removeprefix("ssl_"): value for name, value in given.items() if value is not None}
         mode = _tls_mode(options)
+        if of_url := _url.parameter(self.conninfo, "sslmode"):
+            if of_url not in _TLS_MODES[_TLS_MODES.index(mode) :]:
+                raise ValueError(f"broker_use_ssl means sslmode={mode}, but the URL has sslmode={of_url}: remove one")
+            if setting is not True:
+                self.ignored.append(("broker_use_ssl", "the URL's sslmode prevails. Name any certificates there, too"))
+            return
         if (inherited := os.environ.get("PGSSLMODE", "")) in _TLS_MODES:
             mode = max(mode, inherited, key=_TLS_MODES.index)
         self.keywords["sslmode"] = mode

@@ -56,9 +56,10 @@ class Feed:
     def fetch(self, database: Database) -> None:
         log, group, partition = self.target
         if partition is None:
-            # If the group has expired, a pop would create one that never does.
+            # If the group has expired, a pop would be refused, or create one that never does.
             database.execute(_calls.subscribe(log, group))
-        entries = database.execute(_calls.pop(log, group, partition, BATCH))
+        call = _calls.pop(log, group, partition, BATCH)
+        entries = database.execute(call) if partition is None else database.pop_replies(log, call)
         self.unread.extend(entries)
         self.is_ready = len(entries) == BATCH
         if entries and partition is None:

@@ -12,6 +12,7 @@ from celery._state import get_current_worker_task
 from .._encoding import TYPE_HEADER
 from .._tracing import is_tracing
 from ..errors import Error
+from . import _ending
 from ._format import Parts
 from ._node import in_main_process, in_worker
 from ._watch import watch_of
@@ -54,18 +55,21 @@ def is_cancelled() -> bool:
     return True
 
 
-def continue_current_task(parts: Parts) -> bool:
+def continue_current_task(parts: Parts, broker: str) -> bool:
     """If the message retries or replaces the current task, gives it that task's keys and returns true."""
-    task = get_current_worker_task()
-    if task is None:
+    task, ending, headers = get_current_worker_task(), _ending.running(), parts.headers
+    request: Any = task.request if task else ending and ending.lost_request
+    if request is None:
         return False
-    request, headers = task.request, parts.headers
     is_replacement = (headers.get("replaced_task_nesting") or 0) > (request.get("replaced_task_nesting") or 0)
     if headers["id"] != request.id or is_replacement:
         return is_replacement
     for name in ("key", "idempotency_key"):
         if name in (properties := _properties_of(request)):
             parts.properties.setdefault(name, properties[name])
+    # A retry that does not go with the job's outcome would be dropped as a duplicate of that job.
+    if "queen_dedup_key" in properties and _ending.current(broker):
+        parts.properties.setdefault("dedup_key", properties["queen_dedup_key"])
     if "queen_attempt" in properties:
         parts.properties["queen_attempts"] = properties["queen_attempt"]
     for name in ("traceparent", "tracestate"):

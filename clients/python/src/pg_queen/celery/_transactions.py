@@ -14,9 +14,9 @@ from psycopg.pq import TransactionStatus
 
 from .. import _django, _drivers
 from .._calls import Call
-from . import _atomic, _calls
+from . import _atomic, _calls, _later
 from ._asyncio import AsyncSender, is_async
-from ._database import ConnectionLost, Database
+from ._database import ConnectionLost, Database, retrying
 from ._settings import Settings
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
@@ -32,8 +32,9 @@ _compared: set[tuple[Database, _calls.Identity]] = set()
 def using(conn: _drivers.Connection | None) -> _Block:
     """Sends the tasks of this block in the transaction of a psycopg, SQLAlchemy or Django connection or session.
 
-    With None, they are sent at once, even inside Django's atomic(). With an asynchronous connection of psycopg or
-    asyncpg, send them with `await asyncio.to_thread(task.delay, …)`.
+    If a session's database lacks the extension, they are sent after its commit. With None, they are sent at once,
+    even inside Django's atomic(). With an asynchronous connection of psycopg or asyncpg, send them with
+    `await asyncio.to_thread(task.delay, …)`.
     """
     return _Block(conn)
 
@@ -81,12 +82,19 @@ def send_in(conn: Any, database: Database, call: Call[Any]) -> None:
     if conn is None:
         database.execute(call, patiently=True)
         return
+    apart = partial(retrying, partial(database.execute, call, patiently=True))
+    if isinstance(conn, _later.Atomics):
+        conn.follow(apart)
+        return
     if chosen_connection.get() is conn or test_connection.get() is conn:  # that of Django has been compared
         call = _calls.with_identity(call, partial(_warn_if_elsewhere, database))
     if isinstance(conn, AsyncSender):
         conn.send(call)
+        _later.follow_if_apart(conn.sync, apart)
     else:
-        _drivers.execute(conn, call)
+        owner = conn() if _drivers._is_instance(conn, "sqlalchemy.orm", "scoped_session") else conn
+        _later.execute_unless_apart(owner, call)
+        _later.follow_if_apart(owner, apart)
 
 
 def _warn_if_elsewhere(database: Database, identity: _calls.Identity) -> None:
@@ -104,7 +112,7 @@ def _warn_if_elsewhere(database: Database, identity: _calls.Identity) -> None:
 
 
 def transaction_for(database: Database, settings: Settings) -> Any:
-    """Returns the connection that a send of the caller's joins, if any."""
+    """Returns the connection that a send of the caller's joins, or the Atomics that it follows, if any."""
     if (conn := test_connection.get()) is not None:
         return conn
     if (conn := chosen_connection.get()) is not UNCHOSEN:
@@ -126,20 +134,17 @@ def _django_connections() -> list[Any]:
 
 
 def _django_transaction(database: Database) -> Any:
-    """Returns the Django connection that is in a transaction on the broker's database."""
+    """Returns the Django connection that is in a transaction on the broker's database, or else those to wait for."""
     active = [conn for conn in _django_connections() if conn.in_atomic_block or _has_uncommitted_writes(conn)]
     for conn in active:
-        _atomic.warn_if_aborted(conn, database)
+        _atomic.refuse_if_aborted(conn)
     if joined := next((conn for conn in active if _reaches_broker(conn, database)), None):
-        return _django.connection_for(joined.alias)  # of several, the one that has the data
+        joined, others = _django.destination(joined.alias)  # of several, the one that has the data
+        if not others:
+            return joined
     for conn in active:
-        database.warn_once(
-            f"Tasks do not commit with the transactions of Django's database {conn.alias!r}",
-            f"the broker is not in {str(conn.settings_dict['NAME'])!r}, so they are sent at once. Name that database in"
-            " broker_url or, in tests, send them inside pg_queen.celery.using(django.db.connection). If this is"
-            ' intended, set the transport option "join_atomic" to False',
-        )
-    return None
+        _atomic.refuse_without_hooks(conn)
+    return _later.Atomics(active) if active else None
 
 
 def _has_uncommitted_writes(conn: Any) -> bool:

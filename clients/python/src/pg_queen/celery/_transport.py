@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import os
+import sys
 from contextlib import suppress
 from time import monotonic
 from typing import Any
@@ -134,6 +135,17 @@ class Transport(base.Transport):
             bell.close()
 
 
+@signals.worker_init.connect
+@signals.beat_init.connect
+def _refuse_settings(sender: Any, signal: Any, **_: Any) -> None:
+    try:
+        if isinstance(sender.app.connection_for_write().transport, Transport):
+            _ignored.refuse_harmful(_ignored.of_app(sender.app))
+            _ignored.refuse_harmful(_ignored.of_schedule(sender.app) if signal is signals.beat_init else ())
+    except ValueError as error:
+        sys.exit(str(error))  # Celery would only log an exception, and go on
+
+
 @signals.worker_ready.connect
 @signals.beat_init.connect
 def _review_settings(sender: Any, **_: Any) -> None:
@@ -143,7 +155,5 @@ def _review_settings(sender: Any, **_: Any) -> None:
     for what, advice in _internals.untested():
         transport.database.warn_once(what, advice)
     transport.database.warn_ignored(_ignored.of_app(app))
-    for task in app.tasks.values():
-        transport.database.warn_ignored(_ignored.of_task_class(task))
     if transport.settings.codec and str(app.conf.result_backend).startswith(("db+", "database", "django-db")):
         transport.database.warn_once("The codec does not encode results", 'use result_backend = "queen://"')

@@ -259,6 +259,7 @@ class Watch:
     def _retry_worker_lost(self, *args: Any, **kwargs: Any) -> bool:
         """The first task that it sends is the job's retry, even if a hook raises afterwards."""
         ending = self._ending
+        ending.lost_request = self._request._context
         try:
             self._is_retried_after_loss = self._original._retry_worker_lost(self._request, *args, **kwargs)
             return self._is_retried_after_loss

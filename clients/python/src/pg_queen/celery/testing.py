@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from typing import Any
 
@@ -16,6 +15,7 @@ from .._app import App
 from .._deliveries import Job
 from .._drivers import Connection, execute
 from .._verdicts import Fail
+from .._worker.protocol import encode
 from ..errors import describe
 from ..testing import run_jobs
 from . import _calls, _ending, _format
@@ -69,7 +69,7 @@ def run_tasks(
 
 def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_errors: bool) -> bool:
     """Returns whether it is retried. Uses a worker's tracer: Task.apply would run retries and chains at once."""
-    text, headers, key = json.dumps(job.message), json.dumps(job.headers), str(job.idempotency_key)
+    text, headers, key = encode(job.message), encode(job.headers), str(job.idempotency_key)
     row = _calls.Job(text, str(job.id), str(job.receipt), job.queue, job.attempt, 0, key, headers, None)
     row = row._replace(is_needed=job._steps.is_needed, has_steps=job._steps.has_steps)
 
