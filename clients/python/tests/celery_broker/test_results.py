@@ -1,23 +1,37 @@
 """result_backend = "queen://"."""
 
+import json
 import pickle
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime
+from datetime import datetime, timedelta
 from uuid import uuid4
 
 import psycopg
 import pytest
-from celery import chord, group
+from celery import chord, group, signals
 from celery.exceptions import ChordError, ImproperlyConfigured, TaskRevokedError, TimeoutError, WorkerLostError
 from celery.result import GroupResult
 from kombu.exceptions import EncodeError
 from shop import make_app, sql
-from workers import PATIENCE, Role, Worker, cancel, create_queue, dead_letter, jobs, open_gate, runs, unique, until
+from workers import (
+    PATIENCE,
+    Role,
+    Worker,
+    cancel,
+    create_queue,
+    dead_letter,
+    job_of,
+    jobs,
+    open_gate,
+    runs,
+    unique,
+    until,
+)
 
 from pg_queen import Error, NotAllowed
-from pg_queen.celery import _result_waits, using
+from pg_queen.celery import _result_format, _result_waits, using
 from pg_queen.celery.testing import run_tasks
 
 any_celery = pytest.mark.any_celery
@@ -76,12 +90,69 @@ def test_a_failure_is_raised_and_a_retried_dead_letter_mends_it(shop):
 
 
 @any_celery
-@pytest.mark.parametrize("source, error", [("'x' * (65 << 20)", "exceeds the limit of 64 MB"), ("object()", "JSON")])
-def test_a_result_that_cannot_be_stored_fails_alone(shop, source, error):
-    bad, good = shop.produce.delay(source), shop.add.delay(1, 2)
-    with pytest.raises(EncodeError, match=error):
+def test_a_result_that_is_no_json_fails_alone(shop):
+    bad, good = shop.produce.delay("object()"), shop.add.delay(1, 2)
+    with pytest.raises(EncodeError, match="JSON"):
         bad.get(PATIENCE)
     assert good.get(PATIENCE) == 3
+
+
+@any_celery
+def test_a_huge_result_is_compressed(shop):
+    assert len(shop.produce.delay("'x' * (65 << 20)").get(PATIENCE)) == 65 << 20
+
+
+@any_celery
+def test_a_result_that_is_still_too_large_does_not_fail_its_task(idle, monkeypatch):
+    for module in "_backend", "_results", "_result_format":
+        monkeypatch.setattr(f"pg_queen.celery.{module}.LARGEST_VALUE", 5000)
+    with psycopg.connect() as conn, conn.transaction(force_rollback=True), using(conn):
+        result = idle.produce.apply_async(["os.urandom(5000).hex()"], link=idle.record.si(token := unique()))
+        assert run_tasks(conn, idle.app) == 2 and runs(token)
+        with pytest.raises(EncodeError, match="has succeeded, but .* exceeds the limit"):
+            result.get(PATIENCE)
+
+
+@any_celery
+def test_a_result_may_be_nested_beyond_the_server_s_stack(idle):
+    deep = '{"a": "]]]", "b": ' + "[" * 100_000 + "]" * 100_000 + "}"
+    value = _result_format.pack(name := unique(), deep, "application/json", None)
+    (results := idle.app.backend.results).write({"id": name, "state": "completed", "value": value})
+    assert _result_format.unpack(results.read([name])[name]["value"], None) == deep.encode()
+    wide = json.dumps({"rows": [{"text": "[["}] * 5000})
+    assert _result_format.pack(name, wide, "application/json", None) == wide
+
+
+@any_celery
+def test_an_expiry_beyond_the_server_s_limit_keeps_the_result_and_a_negative_one_is_refused(queue):
+    shop = Shop(queue, result_expires=timedelta(days=365_000))
+    shop.app.backend.store_result(name := unique(), 7, "SUCCESS")
+    assert shop.app.AsyncResult(name).get(0) == 7
+    cancel(queue, result := shop.add.delay(1, 1))
+    until(lambda: result.state == "REVOKED")
+    with pytest.raises(ImproperlyConfigured, match="result_expires"):
+        Shop(queue, result_expires=-1).add.delay(1, 1)
+    assert not jobs(queue)
+
+
+@any_celery
+def test_an_id_may_be_bytes_and_a_stored_pending_exists(shop):
+    result = shop.add.apply_async([1, 2], task_id=(name := unique()).encode())
+    assert result.get(PATIENCE) == shop.app.AsyncResult(name).get(PATIENCE) == 3
+    assert not shop.app.backend.task_result_exists(name := unique())
+    shop.app.backend.store_result(name, None, "PENDING")
+    assert shop.app.backend.task_result_exists(name)
+
+
+def test_an_errback_that_runs_inline_comes_after_the_failure_is_visible(shop):
+    shop.produce.apply_async(["1 / 0"], link_error=shop.inline_errback.s(token := unique()))
+    assert until(lambda: runs(token)) == [[["failed"]]]
+
+
+def test_a_task_that_forgets_its_result_and_is_ignored_has_none(shop):
+    result = shop.end_by_hand.delay(token := unique(), forget=True)
+    until(lambda: runs(token) and not job_of(shop.queue, result))
+    assert result.state == "PENDING"
 
 
 def test_progress_arrives_in_get_and_costs_the_pool_no_connection(shop, shared):
@@ -154,6 +225,54 @@ def test_chords_keep_their_order_and_shape(shop):
     header = [add.s(1, 1).set(countdown=2), add.s(1, 1) | group(add.s(1), add.s(2))]
     assert chord(header)(shop.show.s()).get(PATIENCE) == ascii((([2, [3, 4]],), {}))
     assert (chord([shop.extend_chord.s()], total.s()) | add.s(100))().get(PATIENCE) == 121
+
+
+def test_a_group_that_runs_while_its_chord_is_being_sent_does_not_end_it(shop):
+    def hold_up(headers, **_):
+        if headers["id"] == second:
+            until(lambda: len(runs(token)) == 2 and not any(token in str(it["message"]) for it in jobs(shop.queue)))
+
+    token, second = unique(), unique()
+    first = shop.add.s(1, 1) | group(shop.record.si(token), shop.record.si(token))
+    signals.before_task_publish.connect(hold_up)
+    try:
+        result = chord([first, shop.add.s(1, 1).set(task_id=second), shop.add.s(2, 2)])(shop.show.s())
+    finally:
+        signals.before_task_publish.disconnect(hold_up)
+    until(lambda: result.ready())
+    assert result.get() == ascii((([[None, None], 2, 4],), {}))
+
+
+def test_the_tasks_of_a_chord_may_have_any_ids(shop):
+    ids = [unique() * 40, unique("line\n"), *[unique()] * 2]
+    header = [shop.add.s(n, 0).set(task_id=it) for n, it in enumerate(ids)]
+    assert chord(header)(shop.show.s()).get(PATIENCE) == ascii((([0, 1, 2, 3],), {}))
+
+
+def test_an_id_that_a_chord_could_not_count_twice_is_refused(shop, idle):
+    twice = [idle.add.s(1, 1) | group(idle.add.s(1).set(task_id="same"), idle.add.s(1)) for _ in range(2)]
+    with pytest.raises(ValueError, match="'same' occurs twice"):
+        chord(twice)(idle.total.s())
+    assert not jobs(idle.queue)
+    shop.app.set_current()
+    with pytest.raises(ChordError, match="occurs twice"):
+        shop.app.AsyncResult(chord([shop.extend_chord.s(*[unique()] * 2)])(shop.total.s()).id).get(PATIENCE)
+
+
+def test_a_task_that_stores_its_own_outcome_counts_in_its_chord(shop):
+    assert chord([shop.end_by_hand.s(unique()), shop.add.s(1, 1)])(shop.total.s()).get(PATIENCE) == 9
+
+
+def test_a_chord_ends_if_a_chain_or_chord_in_it_breaks_off(shop):
+    add, total = shop.add, shop.total
+    for member in (
+        add.s(1, 1).set(expires=-1) | add.s(1),
+        shop.charge.s(1) | group(add.s(1), add.s(2)),
+        chord([shop.produce.s("1 / 0")], total.s()),
+        chord([shop.produce.s("1 / 0")], total.s()) | add.s(1) | group(add.s(1), add.s(2)),
+    ):
+        with pytest.raises(ChordError):
+            shop.app.AsyncResult(chord([member, add.s(1, 1)])(total.s()).id).get(PATIENCE)
 
 
 def test_a_failed_member_fails_the_body_and_calls_its_errback(shop):
@@ -318,9 +437,11 @@ def test_a_worker_waits_for_the_extension_s_update():
 
 
 @any_celery
-def test_the_backend_refuses_other_databases_and_brokers():
+def test_the_backend_refuses_other_databases_and_brokers_and_a_prefix():
     with pytest.raises(ImproperlyConfigured, match="broker's database"):
         make_app(result_backend="queen://elsewhere/app").AsyncResult("x")
+    with pytest.raises(ImproperlyConfigured, match="global_keyprefix"):
+        Shop("celery", result_backend_transport_options={"global_keyprefix": "a"}).add.delay(1, 1)
     with pytest.raises(ImproperlyConfigured, match="needs a broker_url"):
         make_app("memory://", result_backend="queen://").AsyncResult("x").get(1)
 

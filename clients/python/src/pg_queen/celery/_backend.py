@@ -4,24 +4,27 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from contextvars import ContextVar
-from functools import cached_property
+from functools import cached_property, partial
 from math import inf
 from time import monotonic
 from typing import Any
 
 from celery import current_app, signals, states
+from celery._state import get_current_worker_task
 from celery.backends.base import BaseBackend
-from celery.exceptions import ImproperlyConfigured, TimeoutError
+from celery.exceptions import ImproperlyConfigured, TaskRevokedError, TimeoutError
 from celery.result import ResultSet, result_from_tuple
-from kombu.exceptions import OperationalError
+from celery.utils.functional import arity_greater
+from kombu.exceptions import EncodeError, OperationalError
 from kombu.utils.compat import detect_environment
 
 from .._threads import start_thread
-from . import _chords, _node, _progress, _result_format
+from . import _chords, _ending, _node, _progress, _result_format
 from ._format import NoPriority
-from ._result_calls import DEFAULT_QUEUE, HEADER, ONLY_FAILED, Stored, Write
+from ._log import logger
+from ._result_calls import DEFAULT_QUEUE, HEADER, LARGEST_VALUE, ONLY_FAILED, Stored, Write
 from ._result_format import id_of
 from ._result_waits import Inbox, waits_for
 from ._results import Results
@@ -47,8 +50,12 @@ class Backend(BaseBackend):
         self.thread_safe = True
         self._options = dict(app.conf.result_backend_transport_options or {})
         self._queue = self._options.pop("queue", DEFAULT_QUEUE)
-        failure_expires = app.conf.get("result_failure_expires")
-        self._failure_expires = self.expires if failure_expires is None else self.prepare_expires(failure_expires)
+        if self._options.pop("global_keyprefix", None):
+            hint = 'remove it. To keep the results of applications apart, give each its own "queue" in its place'
+            raise ImproperlyConfigured(f"queen cannot honour the result backend's option 'global_keyprefix': {hint}")
+        self._ttl = self._failure_ttl = _result_format.ttl_of("result_expires", self.expires)
+        if (given := app.conf.get("result_failure_expires")) is not None:
+            self._failure_ttl = _result_format.ttl_of("result_failure_expires", self.prepare_expires(given))
         _chords.register(app)
 
     def __reduce__(self, args: Any = (), kwargs: Any = None) -> Any:
@@ -74,13 +81,22 @@ class Backend(BaseBackend):
     def _value(self, name: str, data: Meta) -> str:
         return _result_format.pack(name, self.encode(data), self.content_type, self.results.settings.codec)
 
+    def _outcome(self, name: str, meta: Meta) -> Write:
+        """A task that has done its work must not become a dead letter over the size of its result."""
+        value = self._value(name, meta)
+        if len(value) > LARGEST_VALUE and meta["status"] == states.SUCCESS and _ending.running():
+            error = EncodeError(f"the task has succeeded, but {_result_format.too_large(value)}")
+            logger.error("The result of task %s is not stored: %s", name, error)
+            meta = {**meta, "status": states.FAILURE, "result": self.encode_result(error, states.FAILURE)}
+            value = self._value(name, meta)
+        return {"state": _result_format.state_of(meta["status"]), "value": value}
+
     def _store_result(
         self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **_: Any
     ) -> None:
         meta = {**self._get_result_meta(result, state, traceback, request), "task_id": task_id}
-        ttl = self._failure_expires if state == states.FAILURE else self.expires
-        write = {"id": (name := id_of(task_id)), "state": _result_format.state_of(state), "ttl": ttl or None}
-        self.results.write({**write, "value": self._value(name, meta)}, request)
+        ttl = self._failure_ttl if state == states.FAILURE else self._ttl
+        self.results.write({"id": (name := id_of(task_id)), "ttl": ttl, **self._outcome(name, meta)}, request)
         # A codec is there to keep states from the server.
         if state == "PROGRESS" and self.results.settings.codec is None:
             _progress.note_state(task_id, result)
@@ -88,18 +104,42 @@ class Backend(BaseBackend):
     def mark_as_failure(
         self, task_id: str, exc: Any, traceback: Any = None, request: Any = None, store_result: bool = True, **more: Any
     ) -> None:
-        """Celery leaves out the groups in the rest of a chain. The server would fail them without the exception."""
         super().mark_as_failure(task_id, exc, traceback, request, store_result, **more)
-        for end in _result_format.ends_of_signatures(getattr(request, "chain", None) or ()) if store_result else ():
-            if "member" not in end and not self.results.known_here(end["id"])[0]:
-                self.store_result(end["id"], exc, states.FAILURE, traceback)
+        self.end_unrun(getattr(request, "chain", None), exc, states.FAILURE, request, traceback, store_result)
+
+    def mark_as_revoked(
+        self, task_id: str, reason: str = "", request: Any = None, store_result: bool = True, **more: Any
+    ) -> None:
+        super().mark_as_revoked(task_id, reason, request, store_result, **more)
+        error = TaskRevokedError(reason)
+        self.end_unrun(getattr(request, "chain", None), error, states.REVOKED, request, None, store_result)
+
+    def end_unrun(
+        self, signatures: Any, error: Any, state: str, request: Any, traceback: Any = None, store_result: bool = True
+    ) -> None:
+        """Celery leaves some pending: groups after a failure, all after a revocation, and chords around a chord."""
+        for end in _result_format.ends_of_signatures(signatures or ()):
+            name: str = end.get("member") or end["id"]
+            meta = {**self._get_result_meta(self.encode_result(error, state), state, traceback, None), "task_id": name}
+            if "member" in end:
+                self._count(end, self._outcome(name, meta), request)
+            elif store_result and not self.results.known_here(name)[0]:
+                self.results.write({**end, "ttl": self._failure_ttl, **self._outcome(name, meta)}, request)
+
+    def _call_task_errbacks(self, request: Any, exc: Any, traceback: Any) -> None:
+        """An errback that runs here, and is not sent, may tell others to look at the failure."""
+        headers = (getattr(self.app.tasks.get(it["task"]), "__header__", None) for it in request.errbacks or ())
+        if any(it and not isinstance(it, partial) and arity_greater(it, 1) for it in headers):
+            with suppress(OperationalError):  # it also goes with the outcome
+                self.results.write_ahead(id_of(request.id), request)
+        super()._call_task_errbacks(request, exc, traceback)
 
     def _forget(self, task_id: str) -> None:
         self.results.write({"id": id_of(task_id), "forget": True})
 
     def _save_group(self, group_id: str, result: Any) -> Any:
         value = self._value(name := id_of(group_id, "group"), {"result": result.as_tuple()})
-        self.results.write({"id": name, "state": "pending", "ttl": self.expires or None, "value": value})
+        self.results.write({"id": name, "state": "pending", "ttl": self._ttl, "value": value})
         return result
 
     def _delete_group(self, group_id: str) -> None:
@@ -111,7 +151,7 @@ class Backend(BaseBackend):
 
     def ends(self, writes: Iterable[Write]) -> list[Write]:
         """Completes them for a job's header, from which the server writes them if it ends the job."""
-        ttl = {"ttl": self._failure_expires} if self._failure_expires else {}
+        ttl = {"ttl": self._failure_ttl} if self._failure_ttl else {}
         return [{"queue": self._queue, **write, **({} if "member" in write else ttl)} for write in writes]
 
     # ---- chords ----
@@ -121,26 +161,45 @@ class Backend(BaseBackend):
         self.results.write_with_sends({"id": name, "send": job})
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
-        write = {"id": id_of(group_id, "chord"), "size": chord_size, "send_to": self.app.conf.task_default_queue}
-        self.results.write_with_sends(write)
+        if not _chords.is_size_of_part(sys._getframe(1)):
+            write = {"id": id_of(group_id, "chord"), "size": chord_size, "send_to": self.app.conf.task_default_queue}
+            self.results.write_with_sends(write)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
+        if task := get_current_worker_task():  # its additions share its position
+            added = vars(task.request).setdefault("_queen_members", {task.request.id})
+            if result.id in added:
+                raise _chords.repeated(result.id, "what one task adds to a chord")
+            added.add(result.id)
         self.results.write_with_sends({"id": id_of(chord_id, "chord"), "grow": 1})
 
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
-        if not (request.id and request.group):
+        # Celery would count an unrun group or chord as one member, but end_unrun counts its tasks.
+        if not (request.id and request.group) or getattr(request, "subtask_type", None):
             return
-        meta = {"status": state, "result": self.encode_result(result, state), "task_id": request.id}
+        status = state if state in states.PROPAGATE_STATES else states.SUCCESS
+        meta = {"status": status, "result": self.encode_result(result, state), "task_id": request.id}
         meta["root_id"] = request.root_id
         if not isinstance(priority := (request.delivery_info or {}).get("priority"), NoPriority):
             meta["priority"] = priority
-        write = _result_format.member(request.id, request.group, request.group_index)
-        write["state"] = _result_format.state_of(state if state in states.PROPAGATE_STATES else states.SUCCESS)
+        member = _result_format.member(request.id, request.group, request.group_index)
+        self._count(member, self._outcome(id_of(request.id), meta), request)
+
+    def count_ignored(self, request: Any) -> None:
+        """A task may store its own outcome and raise Ignore, after which Celery does not tell its chord."""
+        if (stored := self.results.known_here(id_of(request.id))[1]) and stored["state"] != "pending":
+            member = _result_format.member(request.id, request.group, request.group_index)
+            self._count(member, {"state": stored["state"], "value": stored["value"]}, request)
+
+    def _count(self, member: Write, outcome: Write, request: Any) -> None:
         # It counts only if the write does not go with a job's outcome.
-        write["send_to"] = (request.delivery_info or {}).get("routing_key") or self.app.conf.task_default_queue
-        self.results.write({**write, "value": self._value(write["member"], meta)}, request)
+        send_to = (request.delivery_info or {}).get("routing_key") or self.app.conf.task_default_queue
+        self.results.write({**member, **outcome, "send_to": send_to}, request)
 
     # ---- reading ----
+
+    def task_result_exists(self, task_id: str) -> bool:
+        return bool(self.results.read([id_of(task_id)]))
 
     def _decoded(self, stored: Stored) -> Meta:
         return self.decode(_result_format.unpack(stored["value"], self.results.settings.codec))
@@ -280,14 +339,18 @@ def _backend_of(app: Any) -> Backend | None:
 
 @signals.worker_init.connect
 def _prepare_worker(sender: Any, **_: Any) -> None:
-    if not (backend := _backend_of(sender.app)):
-        return
     try:
-        queue = backend.results.queue
+        queue = backend.results.queue if (backend := _backend_of(sender.app)) else None
     except ImproperlyConfigured as error:
         sys.exit(str(error))  # Celery would only log an exception, and go on
-    if node := _node.node_of(sender):
+    if queue and (node := _node.node_of(sender)):
         node.results_queue = queue
+        signals.task_postrun.connect(_count_ignored)
+
+
+def _count_ignored(task: Any, state: str | None = None, **_: Any) -> None:
+    if state == states.IGNORED and task.request.chord and task.request.group and isinstance(task.backend, Backend):
+        task.backend.count_ignored(task.request)
 
 
 @signals.before_task_publish.connect

@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import json
 import re
+import zlib
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Iterator, Mapping
+from hashlib import sha256
+from itertools import accumulate
 from typing import Any
 
 from celery import exceptions, states
@@ -16,7 +19,7 @@ from celery import exceptions, states
 from .._codec import Codec, seal, unseal
 from .._worker.protocol import encode
 from ..errors import Error, storable
-from ._result_calls import Stored, Write
+from ._result_calls import LARGEST_VALUE, Stored, Write
 
 # Celery's own exceptions, by how the errors of dead letters begin.
 _KNOWN_ERRORS = {
@@ -24,6 +27,12 @@ _KNOWN_ERRORS = {
     r"timed out before its worker|WorkerLostError": exceptions.WorkerLostError,
     r"(billiard\.exceptions\.)?TimeLimitExceeded": exceptions.TimeLimitExceeded,
 }
+# The server takes no more. Nobody who names more expects the result to expire.
+_LONGEST_TTL = 100 * 365 * 86400
+# The server's parser has a limited stack.
+_DEEPEST = 2000
+_STRING = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"')
+_NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f]+")
 
 
 def state_of(status: str) -> str:
@@ -32,7 +41,14 @@ def state_of(status: str) -> str:
 
 def id_of(name: object, kind: str = "") -> str:
     """A group's id also names its saved members and its chord."""
-    return storable(f"{kind} {name}" if kind else str(name))
+    text = name.decode(errors="replace") if isinstance(name, bytes) else str(name)
+    return storable(f"{kind} {text}" if kind else text)
+
+
+def ttl_of(setting: str, seconds: Any) -> float | None:
+    if not float(seconds or 0) >= 0:
+        raise exceptions.ImproperlyConfigured(f"{setting} cannot be {seconds!r}: use None to keep results")
+    return max(float(seconds), 0.001) if 0 < float(seconds or 0) <= _LONGEST_TTL else None
 
 
 def _is_json(text: str) -> bool:
@@ -44,24 +60,46 @@ def _is_json(text: str) -> bool:
             json.loads(text, parse_constant=refuse)
     except ValueError:
         return False
-    return text.isascii() and text.startswith("{")
+    return text.isascii() and text.startswith("{") and not _is_deep(text)
+
+
+def _is_deep(text: str) -> bool:
+    if text.count("[") + text.count("{") <= _DEEPEST:
+        return False
+    brackets = re.findall(r"[][{}]", _STRING.sub("", text))
+    return max(accumulate(1 if it in "[{" else -1 for it in brackets)) > _DEEPEST
 
 
 def pack(name: str, payload: str | bytes, content_type: str, codec: Codec | None) -> str:
     """The id stays readable, since it is what an erasure will look for."""
-    if isinstance(payload, str) and content_type == "application/json" and _is_json(payload):
-        text = payload
-    else:
-        data = payload.encode() if isinstance(payload, str) else payload
-        text = f'{{"queen_bytes":"{b64encode(data).decode()}","task_id":{encode(name)}}}'
+    is_readable = isinstance(payload, str) and content_type == "application/json" and _is_json(payload)
+    data = payload.encode() if isinstance(payload, str) else payload
+    text = _sealed(name, str(payload) if is_readable else _wrapped(name, "queen_bytes", data), codec)
+    if len(text) > LARGEST_VALUE:
+        return _sealed(name, _wrapped(name, "queen_zlib", zlib.compress(data, 1)), codec)
+    return text
+
+
+def _wrapped(name: str, field: str, data: bytes) -> str:
+    return f'{{"{field}":"{b64encode(data).decode()}","task_id":{encode(name)}}}'
+
+
+def _sealed(name: str, text: str, codec: Codec | None) -> str:
     if (sealed := seal(codec, text)[0]) is not text:
         return encode({"queen_sealed": json.loads(sealed or ""), "task_id": name})
     return text
 
 
+def too_large(value: str) -> str:
+    hint = "store it elsewhere, and return its key"
+    return f"a result of {len(value)} bytes, compressed, exceeds the limit of {LARGEST_VALUE >> 20} MB: {hint}"
+
+
 def unpack(text: str, codec: Codec | None) -> str | bytes:
     if text.startswith('{"queen_sealed"'):
-        text = json.dumps(unseal(codec, json.loads(text)["queen_sealed"]))
+        text = unseal(codec, json.loads(text)["queen_sealed"], str)
+    if text.startswith('{"queen_zlib"'):
+        return zlib.decompress(b64decode(json.loads(text)["queen_zlib"]))
     return b64decode(json.loads(text)["queen_bytes"]) if text.startswith('{"queen_bytes"') else text
 
 
@@ -97,4 +135,8 @@ def ends_of_signatures(signatures: Iterable[Mapping[str, Any]]) -> Iterator[Writ
 
 
 def member(task_id: object, group_id: object, index: int | None) -> Write:
-    return {"id": id_of(group_id, "chord"), "member": id_of(task_id), "position": index}
+    """A task's id can be any text, but a member's name cannot."""
+    name = id_of(task_id)
+    if len(name.encode()) > 255 or not _NAME.fullmatch(name):
+        name = sha256(name.encode()).hexdigest()
+    return {"id": id_of(group_id, "chord"), "member": name, "position": index}

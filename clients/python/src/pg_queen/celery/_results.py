@@ -7,17 +7,16 @@ from collections.abc import Collection
 from typing import Any
 
 from celery._state import get_current_worker_task
-from kombu.exceptions import EncodeError, OperationalError
+from kombu.exceptions import EncodeError
 
 from . import _ending, _progress, _result_calls
-from ._database import ConnectionLost, Database
+from ._database import Database, retrying
 from ._leases import lease_of, receipt_of
 from ._result_calls import LARGEST_VALUE, Stored, Write
+from ._result_format import too_large
 from ._settings import Settings
 from ._transactions import UNCHOSEN, chosen_connection, send_in, test_connection, transaction_for
 
-# As long as a send is tried again by default.
-_PAUSES = 0.0, 0.2, 0.2, 0.2
 _HEARTBEAT_PATIENCE = 2.0
 # What run_tasks has written in a test's transaction, which no other connection can see.
 _of_tests: dict[tuple[str, str], Write] = {}
@@ -40,10 +39,8 @@ class Results:
         database.attach(self, connect=False)
 
     def _checked(self, write: Write) -> Write:
-        """Celery makes a failure of the task whose result raises an EncodeError."""
-        if (size := len(write.get("value") or write.get("send") or "")) > LARGEST_VALUE:
-            hint = "store it elsewhere, and return its key"
-            raise EncodeError(f"a result of {size} bytes exceeds the limit of {LARGEST_VALUE >> 20} MB: {hint}")
+        if len(value := write.get("value") or write.get("send") or "") > LARGEST_VALUE:
+            raise EncodeError(too_large(value))
         return {"queue": self.queue, **write}
 
     def write(self, write: Write, request: Any = None) -> None:
@@ -60,7 +57,16 @@ class Results:
         elif (lease := lease_of(receipt_of(request))) and lease.is_open and not ending:
             lease.results.append(write)  # Celery is about to acknowledge a task that it has revoked
         else:
+            if "forget" in write and (reporter := _ending.reporters.get(write["id"])):
+                self._catch_up(reporter)
             _of_tests.pop((self.queue, write["id"]), None)
+            self._write_now(write)
+
+    def write_ahead(self, name: str, request: Any) -> None:
+        """Stores at once what the task's end has written under that name."""
+        if (write := self._written_here(name)) and test_connection.get() is None:
+            if receipt := receipt_of(request):
+                _progress.tell(receipt, write)  # or a heartbeat could store an earlier state after it
             self._write_now(write)
 
     def _report(self, reporter: _ending.Reporter, write: Write) -> None:
@@ -91,26 +97,19 @@ class Results:
             send_in(conn, self.database, _result_calls.write([write]))
 
     def _write_now(self, write: Write) -> None:
-        self._run(lambda: self.database.execute(_result_calls.write([write])), may_repeat="grow" not in write)
+        retrying(lambda: self.database.execute(_result_calls.write([write])), may_repeat="grow" not in write)
 
-    def _run(self, call: Any, may_repeat: bool = True) -> Any:
-        for pause in _PAUSES if may_repeat else _PAUSES[:1]:
-            if pause:
-                time.sleep(pause)
-            try:
-                return call()
-            except ConnectionLost as error:
-                lost = error
-        raise OperationalError(str(lost)) from lost
-
-    def known_here(self, name: str) -> tuple[bool, Stored | None]:
-        """Returns whether this task or test has written it, and what."""
+    def _written_here(self, name: str) -> Write | None:
         ending = _ending.running(self.database.fingerprint)
         for write in reversed(ending.all_results()) if ending else ():
             if (write["queue"], write["id"]) == (self.queue, name) and "member" not in write:
-                return True, _as_stored(write)
-        of_test = _of_tests.get((self.queue, name))
-        return of_test is not None, _as_stored(of_test) if of_test else None
+                return write
+        return _of_tests.get((self.queue, name))
+
+    def known_here(self, name: str) -> tuple[bool, Stored | None]:
+        """Returns whether this task or test has written it, and what."""
+        write = self._written_here(name)
+        return write is not None, _as_stored(write) if write else None
 
     def read(self, names: Collection[str]) -> dict[str, Stored]:
         found: dict[str, Stored] = {}
@@ -126,6 +125,6 @@ class Results:
                 unknown.append((name, 0))
         if unknown:
             params = _result_calls.wait_parameters(self.queue, unknown, 0)
-            reply = self._run(lambda: self.database.run(_result_calls.WAIT, params, 0))
+            reply = retrying(lambda: self.database.run(_result_calls.WAIT, params, 0))
             found.update((it["id"], it) for it in _result_calls.parse(reply))
         return found
