@@ -9,6 +9,10 @@ def say(verdict, report, rest=""):
     print(f"{verdict} {os.environ.get('OK_LINES_PREFIX', '')}{title}{rest}", flush=True)
 
 
+def pytest_configure(config):
+    config.option.verbose = 0  # the terminal plugin would set it, and a failed comparison needs it
+
+
 def pytest_runtest_logreport(report):
     if report.failed:
         details = "\n".join([report.longreprtext, *(text for _, text in report.sections)])

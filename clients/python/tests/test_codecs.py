@@ -59,6 +59,7 @@ def test_the_outbox_encodes(codec):
 
 @pytest.mark.parametrize("kind", ["work", "log"])
 def test_an_undecodable_message_is_a_dead_letter_that_spares_its_batch(kind, db, q, jobs, drain, codec):
+    q.create(kind, encrypted=False, **({"max_deliveries": 1} if kind == "log" else {}))
     seen = []
     register, send = (jobs.work_batch, pg_queen.enqueue) if kind == "work" else (jobs.consume_batch, pg_queen.push)
     register(q.name)(lambda batch: seen.extend(it.message for it in batch))

@@ -78,7 +78,7 @@ class AliasTests(TransactionTestCase):
             for undone in outer, inner, None:
                 blocks = [rolled_back(it) if it == undone else transaction.atomic(it) for it in (outer, inner)]
                 with blocks[0], blocks[1]:
-                    Note.objects.using("other").create(text="a")
+                    Note.objects.using("other").create(text=f"{outer} {undone}")
                     tasks.note.enqueue(undone)
         self.assertEqual([it.args for it in assert_enqueued(tasks.note, count=2)], [[None], [None]])
 
