@@ -25,7 +25,7 @@ bool push_check_kind(Name queue, bool *record_producer, const char *kind_hint = 
 
 /*
  * push_target for a capture, whose tenant need not be the session's. Writes to its table must not fail for a missing
- * name, so the flush creates any, even for PREPARE. A queue that it creates never buries a message.
+ * name, so the flush creates any, even for PREPARE.
  */
 BufferedPartition *push_target_of_capture(const pg_uuid_t *tenant, Name queue, Name partition);
 

@@ -11,7 +11,6 @@
 #include "log/segments/tail_cache.h"
 #include "queue/notify.h"
 #include "queue/queues.h"
-#include "server/calls/json.h"
 #include "server/memory/containers.h"
 #include "server/tables/relations.h"
 
@@ -57,22 +56,6 @@ struct Resolver
 	}
 };
 
-/* A lost or overtaken event would leave a consumer's copy wrong for good, so a new queue waits at a failure. */
-void
-ensure_captured_queue(QueueTable *queues, const BufferedQueue *queue, QueueRow *row)
-{
-	constexpr const char *options = R"({"max_deliveries": "unlimited"})";
-
-	if (queue_find(queues, &queue->tenant, queue->name, row))
-		return;
-	queue_ensure(queues, &queue->tenant, queue->name, true, row);
-	if (!row->own || !queue_lock(queues, &queue->tenant, queue->name, row))
-		return;
-	queue_options_merge(row, DatumGetJsonbP(jsonb_parse(options)));
-	queue_set_extra(row, declared_extra, options);
-	queue_write_locked(queues, row);
-}
-
 /* Find or create the run's queue. */
 void
 read_queue(const Resolver *resolver, BufferedQueue *queue, QueueRun *run)
@@ -81,9 +64,7 @@ read_queue(const Resolver *resolver, BufferedQueue *queue, QueueRun *run)
 	QueueRow row;
 
 	queue_table_open(&queues, RowExclusiveLock);
-	if (queue->is_captured)
-		ensure_captured_queue(&queues, queue, &row);
-	else if (!resolver->preparing)
+	if (queue->is_captured || !resolver->preparing)
 		queue_ensure(&queues, &queue->tenant, queue->name, queue->may_create, &row);
 	else if (!queue_find(&queues, &queue->tenant, queue->name, &row))
 		refuse_creation("queue", queue->name);
