@@ -307,8 +307,8 @@ queen_list_jobs(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("message_ids cannot be combined with dedup_key"),
 				 errhint("A dedup_key selects a single job.")));
 	choice.oldest_first = is_oldest_first(fcinfo);
-	/* a search must not miss anything */
-	choice.may_skip = !choice.filter.is_given && choice.error == nullptr;
+	/* neither a search nor a complete list may miss anything */
+	choice.may_skip = page.max_rows != no_limit && !choice.filter.is_given && choice.error == nullptr;
 	page.selection = selection_hash(fcinfo, arg_after);
 
 	const WalkPosition *after =

@@ -1,4 +1,4 @@
-"""Filters that a query left null, queen.skip and lists that are cut off, through a proxy. Part of calls.py."""
+"""Filters that are null, queen.skip, lists without max_rows, and refusals, through a proxy. Part of calls.py."""
 from servers import Session, check
 
 NOTHING = "(SELECT NULL::{} WHERE false)"
@@ -22,24 +22,50 @@ def slips(p: Session, keys: list[str]) -> None:
                        ("seek_to_end('slips', 'g', {})", "text"), ("seek_to_time('slips', 'g', now(), {})", "text"),
                        ("skip('slips', 'g', 'p', {})", "bigint"), ("unsubscribe({}, 'g')", "text"),
                        ("run_job('slips', %(lease)s, {})", "interval"),
+                       ("pause('slips', {})", "text"), ("resume('slips', {})", "text"),
                        ("ack(%(lease)s, {})", "bigint"), ("nack(%(lease)s, {})", "bigint")):
-        query = "SELECT " + call.format(NOTHING.format(null)) % {"lease": f"'{lease}'"}
-        check(f"a null from a query is refused in {call.format('...')}", p.sqlstate(query), "22004")
-    check("a null that is written keeps its meaning", p.value("SELECT ack(%s, NULL)", lease), 2)
+        queries = ["SELECT " + call.format(value) % {"lease": f"'{lease}'"} for value in (NOTHING.format(null), "NULL")]
+        check(f"a null is refused in {call.format('...')}", [p.sqlstate(query) for query in queries], ["22004"] * 2)
+    check("an omitted argument keeps its meaning", p.value("SELECT ack(%s)", lease), 2)
     first = p.column("SELECT message_id::text FROM search_dead('slips') ORDER BY 1")
-    check("also on the nodes, which then use generic plans",
-          p.column("SELECT delete_dead('slips', NULL, before => '-infinity') FROM generate_series(1, 8)"), [0] * 8)
-    p.rows("SELECT retry_dead('slips', consumer_group => 'g')")
+    check("so does an optional one, also on the nodes, which then use generic plans", p.column(
+        "SELECT delete_dead('slips', queen.optional(NULL), before => '-infinity') FROM generate_series(1, 8)"), [0] * 8)
+    p.rows("SELECT retry_dead('slips', consumer_group => 'g', out_of_order => true)")
     check("the idempotency key", p.column("""SELECT idempotency_key(message_id, headers)::text
         FROM unnest(%s) k, peek('slips', k, 4) ORDER BY 1""", keys), first)
-    check("a seek without a partition warns",
-          [" skipped " in notice for notice in notices(p, "SELECT seek('slips', 'g', 5)")], [True] * 3)
-
-    p.rows("SELECT schedule('slips', 'k' || n, '1', delay => '1 day', partition => 'p' || n)"
-           " FROM generate_series(1, 100) n")
-    check("a list that is complete has no notice", notices(p, "SELECT FROM list_timers('slips')"), [])
-    p.rows("SELECT schedule('slips', 'last', '1', delay => '1 day')")
-    check("one that is cut off has", notices(p, "SELECT FROM list_timers('slips')"),
-          ["NOTICE:  the list stopped after 100 rows, the default of max_rows"])
-    check("and 100 rows", p.rows("SELECT count(*), max(timer_key) FROM list_timers('slips')"), [(100, "k99")])
+    check("a seek to an offset needs a partition", p.sqlstate("SELECT seek('slips', 'g', 5)"), "22023")
+    check("a pop creates no further group", (p.sqlstate("SELECT pop('slips', 'typo')"),
+                                             p.column("SELECT consumer_group FROM list_groups('slips')")),
+          ("42704", ["g"]))
     p.rows("SELECT drop_queue('slips')")
+    complete_lists(p)
+    refusals(p)
+
+
+def complete_lists(p: Session) -> None:
+    p.rows("""SELECT schedule('slips', 'k' || n, '1', delay => '1 day', partition => 'p' || n),
+        push('slips', '1', 'p' || n), enqueue('slipped jobs', '1') FROM generate_series(1, 101) n""")
+    for call in ("list_timers('slips'{})", "list_messages('slips'{})", "list_partitions('slips'{})",
+                 "list_jobs('slipped jobs'{})"):
+        check(f"{call.format('')} is complete unless it has max_rows",
+              [p.value("SELECT count(*) FROM " + call.format(limit)) for limit in ("", ", max_rows => 100")], [101, 100])
+    p.rows("SELECT drop_queue('slips'), drop_queue('slipped jobs')")
+
+
+def refusals(p: Session) -> None:
+    """Only the last node has a reason to refuse. The others must then have done nothing."""
+    keys = p.column("""SELECT min(k), node_of('slips', k)
+        FROM generate_series(1, 99) n, concat('k', n) k GROUP BY 2 ORDER BY 2""")
+    p.rows("SELECT push('slips', '0', k) FROM unnest(%s) k", keys)
+    p.rows("SELECT subscribe('slips', 'g'), push('slips', '1', %s)", keys[-1])
+    p.rows("SELECT skip('slips', 'g', k) FROM unnest(%s) k", keys)
+    p.drain("slips")
+    p.connection.notices.clear()
+    check("a retry that one node refuses changes none, and is not taken for an outage",
+          (p.sqlstate("SELECT retry_dead('slips', consumer_group => 'g')"),
+           p.value("SELECT count(*) FROM search_dead('slips')"), p.connection.notices), ("55000", len(keys), []))
+    check("with consent, all retry", p.value("SELECT retry_dead('slips', consumer_group => 'g', out_of_order => true)"),
+          len(keys))
+    p.rows("""SELECT create_queue('slipped jobs', 'work', '{"encrypted": true}')""")
+    check("a node's refusal of a job arrives as it is", p.sqlstate("SELECT enqueue('slipped jobs', '1')"), "55000")
+    p.rows("SELECT drop_queue('slips'), drop_queue('slipped jobs')")

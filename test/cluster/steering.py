@@ -145,8 +145,7 @@ def lists(p: Session, nodes: list[Session]) -> None:
     p.rows("SELECT enqueue('listed', '1') FROM generate_series(1, 101)")
     for _ in nodes:
         p.rows("SELECT fail(message_id, receipt) FROM dequeue('listed', 101)")
-    check("search_dead says when it stops at the default", notices(p, "SELECT FROM search_dead('listed')"),
-          ["NOTICE:  the list stopped after 100 rows, the default of max_rows"])
+    check("search_dead is complete without max_rows", p.value("SELECT count(*) FROM search_dead('listed')"), 101)
 
 
 def logs(p: Session, keys: list[str]) -> None:

@@ -6,6 +6,7 @@
 
 SELECT count(queen.push('bad', to_jsonb(i))) FROM generate_series(0, 9) i;
 SELECT count(*) FROM take('bad');
+SELECT queen.subscribe('bad', 'g');
 SELECT queen.create_queue('bad work', 'work');
 SELECT count(queen.enqueue('bad work', '1'));
 CREATE TABLE held AS SELECT message_id, receipt FROM queen.dequeue('bad work', 1, '1 h');
@@ -190,7 +191,7 @@ CREATE TABLE functions AS SELECT oid, proname, pronamespace, prokind, pronargs, 
 WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace);
 -- No function is forgotten here.
 SELECT oid::regprocedure FROM functions WHERE proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'
-	AND proname NOT IN (SELECT function FROM calls) AND proname NOT IN ('name_rights', 'held_grants', 'store_grants', 'change_statistics_right');
+	AND proname NOT IN (SELECT function FROM calls) AND proname NOT IN ('optional', 'name_rights', 'held_grants', 'store_grants', 'change_statistics_right');
 CREATE FUNCTION qualified(function text) RETURNS text LANGUAGE sql AS $$
 	SELECT DISTINCT format('%s.%s', pronamespace::regnamespace, proname) FROM functions WHERE proname = function
 $$;

@@ -19,6 +19,7 @@ SET default_transaction_isolation = 'repeatable read';
 SELECT * FROM queen.pop('context');
 RESET default_transaction_isolation;
 -- READ UNCOMMITTED is READ COMMITTED in PostgreSQL.
+SELECT count(queen.subscribe('context', g)) FROM unnest('{uncommitted, prepared}'::text[]) g;
 BEGIN ISOLATION LEVEL READ UNCOMMITTED;
 SELECT msg_offset FROM queen.pop('context', 'uncommitted');
 COMMIT;

@@ -61,7 +61,7 @@ SELECT count(*) FROM queen.push_batch('e keys', '[0, 1]', dedup_keys => '["a", "
 CALL queen.erase('e keys', containing => '0');
 SELECT count(*) FROM queen.push_batch('e keys', '[2, 3]', dedup_keys => '["a", "b"]');
 SELECT message_id AS id, queen.nack(lease, dead => true) FROM queen.pop('e keys') \gset
-SELECT queen.retry_dead('e keys', before => 'infinity');
+SELECT queen.retry_dead('e keys', before => 'infinity', out_of_order => true);
 SELECT count(queen.push('e keys', '4', headers => '{"queen_redriven": {"message_id": "no id"}}'));
 SELECT stored('e keys');
 CALL queen.erase('e keys', ARRAY[:'id'::uuid]);

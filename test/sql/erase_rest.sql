@@ -57,7 +57,7 @@ SELECT count(*) FROM queen.push_batch('log', '[1, 2]', dedup_keys => '["a", "b"]
 SELECT queen.nack(lease, dead => true) FROM queen.pop('log');
 SELECT queen.nack(lease, dead => true) FROM queen.pop('log');
 CALL queen.maintain();
-SELECT stored('log'), queen.retry_dead('log', before => 'infinity', max_rows => 1), (SELECT hashes > 0 FROM hashes WHERE name = 'log');
+SELECT stored('log'), queen.retry_dead('log', before => 'infinity', max_rows => 1, out_of_order => true), (SELECT hashes > 0 FROM hashes WHERE name = 'log');
 CALL queen.erase('log', matching => 'true');
 SELECT hashes FROM hashes WHERE name = 'log';
 

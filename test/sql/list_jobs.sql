@@ -42,7 +42,7 @@ END
 $$;
 
 -- ---- a job in each state ----
-SELECT queen.create_queue('seen', 'work', '{"keep_finished": "1 day", "max_delivery_attempts": 2, "on_expiry": "delete"}');
+SELECT queen.create_queue('seen', 'work', '{"keep_finished": "1 day", "max_delivery_attempts": 2, "on_expiry": "delete", "message_ttl": "7 days"}');
 SELECT handle('seen', 'completed', $$queen.complete(message_id, receipt, '{"sent": true}')$$);
 SELECT handle('seen', 'failed', $$queen.fail(message_id, receipt, 'no such customer')$$);
 SELECT handle('seen', 'retried', $$queen.retry(message_id, receipt, '3 h', 'timeout')$$, '1 h');

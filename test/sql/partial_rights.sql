@@ -82,8 +82,8 @@ SELECT attempts($$SELECT queen.grant_producer('regress_queen_part', queue => (SE
 	$$SELECT queen.grant_consumer('regress_queen_part', 'a', (SELECT 'g' WHERE false))$$,
 	$$SELECT queen.revoke_consumer('regress_queen_part', (SELECT 'a' WHERE false))$$);
 -- A null that is written means all, and so does one in a row of list_grants().
-SELECT queen.grant_consumer('regress_queen_group', 'a', NULL), queen.grant_consumer('regress_queen_group', queue_prefix => 'b');
-SELECT queen.grant_consumer('regress_queen_part', queue, consumer_group, queue_prefix) FROM queen.list_grants() WHERE role = 'regress_queen_group';
+SELECT queen.grant_consumer('regress_queen_group', 'a', queue_prefix => NULL), queen.grant_consumer('regress_queen_group', queue_prefix => 'b');
+SELECT queen.grant_consumer('regress_queen_part', queue, queen.optional(consumer_group), queue_prefix) FROM queen.list_grants() WHERE role = 'regress_queen_group';
 TABLE grants;
 
 -- ---- a role that can reach every schema cannot pass its queues on ----

@@ -78,7 +78,7 @@ SELECT queue FROM queen.describe_queues();
 SELECT attempts($$SELECT queen.dequeue_any('{orders.none}')$$, $$SELECT queen.dequeue_any('{orders.none, none}')$$,
 	$$SELECT queen.throughput('orders.new')$$, $$SELECT queen.throughput('other')$$, $$SELECT queen.throughput('none')$$);
 CALL queen.wait_any('{orders.new, other}', timeout => '0');
-SELECT attempts($$SELECT queen.unsubscribe(NULL, 'g')$$, $$CALL queen.maintain()$$, $$SELECT * FROM queen.status()$$, $$SELECT * FROM queen.list_grants()$$);
+SELECT attempts($$SELECT queen.unsubscribe(queen.optional(NULL), 'g')$$, $$CALL queen.maintain()$$, $$SELECT * FROM queen.status()$$, $$SELECT * FROM queen.list_grants()$$);
 -- A role that is not limited notices nothing.
 SET ROLE regress_queen_all;
 SELECT count(*) FILTER (WHERE outcome(call(oid, 'other')) ~ 'permission') AS refused FROM named;

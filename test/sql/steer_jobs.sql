@@ -58,7 +58,7 @@ CREATE VIEW states AS SELECT unnest('{timer,delayed,postponed,ready,running,retr
 SELECT fill('sj all');
 BEGIN;
 SELECT state, queen.cancel_job('sj all', id(state), force => true) FROM states;
-SELECT queen.complete(message_id, receipt) FROM held;
+SELECT left(a, 5) FROM attempt('SELECT queen.complete(message_id, receipt) FROM held') a LIMIT 1;
 ROLLBACK;
 SELECT rest('sj all');
 SELECT state, queen.cancel_job('sj all', id(state)) FROM states;
@@ -66,7 +66,8 @@ SELECT rest('sj all'), history('sj all');
 -- Their dedup keys are free, even that of the job that is still running.
 SELECT state, queen.enqueue('sj all', '"new"', dedup_key => state) <> id(state) FROM states;
 -- Its worker learns of it at the next heartbeat, which ends the job.
-SELECT queen.change_visibility(message_id, receipt, '1 h') IS NULL, queen.complete(message_id, receipt) FROM held;
+SELECT queen.change_visibility(message_id, receipt, '1 h') IS NULL FROM held;
+SELECT left(a, 5) FROM attempt('SELECT queen.complete(message_id, receipt) FROM held') a LIMIT 1;
 SELECT rest('sj all'), history('sj all');
 SELECT queen.cancel_job('sj all', id('running')), queen.run_job('sj all', id('ready'));
 
@@ -180,7 +181,7 @@ SELECT grab('sj window');
 SELECT queen.complete(message_id, receipt), queen.enqueue('sj window', '2', dedup_key => 'k') = message_id FROM held;
 
 -- So it is with a job that has ended, but still awaits its burial.
-SELECT count(queen.create_queue('sj ended', 'work', '{"max_delivery_attempts": 1}'));
+SELECT count(queen.create_queue('sj ended', 'work', '{"max_delivery_attempts": 1, "message_ttl": "7 days", "on_expiry": "dead"}'));
 SELECT put('sj ended', 'exhausted'), grab('sj ended'), put('sj ended', 'expired'), leases_end('sj ended');
 BEGIN;
 UPDATE queen.messages SET enqueued_at = now() - interval '2 h', expires_at = now() - interval '1 h' WHERE message_id = id('expired');
@@ -275,7 +276,7 @@ SELECT attempts(
 	$$SELECT queen.cancel_job('sj log', id('ready'))$$,
 	$$SELECT queen.cancel_job('sj all', NULL)$$,
 	$$SELECT queen.cancel_job('sj all', id('ready'), NULL)$$,
-	$$SELECT queen.run_job('sj all', id('ready'), NULL, '1', '\x01')$$,
+	$$SELECT queen.run_job('sj all', id('ready'), message => '1', payload => '\x01')$$,
 	$$SELECT queen.run_job('sj all', id('ready'), '2 years')$$,
 	$$SELECT queen.run_job('sj all', id('ready'), headers => '1')$$,
 	$$SELECT queen.run_job('sj all', id('ready'), priority => 'urgent')$$,

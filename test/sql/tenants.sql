@@ -37,6 +37,7 @@ SELECT attempts(
 	'SELECT queen.release(lease())');
 -- Tokens that are put together of a lease of this tenant's and one of the other's: bit 1 of n says whose partition, 2 whose
 -- group, 4 whose random part (7: it is the other's lease).
+SELECT queen.subscribe('tenants', 'own');
 CREATE TABLE own AS SELECT lease FROM queen.pop('tenants', 'own');
 SELECT count(lease) FROM own;
 CREATE FUNCTION forged(partition_of uuid, group_of uuid, nonce_of uuid) RETURNS uuid LANGUAGE sql AS $$
@@ -117,7 +118,8 @@ CALL queen.wait_any('{tenant jobs}', timeout => '0');
 SELECT (SELECT count(*) FROM queen.get_job('tenant jobs', id)), (SELECT count(*) FROM queen.find('tenant jobs', id)),
 	queen.run_job('tenant jobs', id), queen.cancel_job('tenant jobs', id, true) FROM unnest(:'ids'::uuid[]) id;
 SELECT count(*) FROM queen.list_jobs('tenant jobs', message_ids => :'ids');
-SELECT queen.complete(:'id', :'receipt'), queen.retry(:'id', :'receipt'), queen.postpone(:'id', :'receipt', '0'), queen.fail(:'id', :'receipt');
+SELECT (SELECT left(a, 5) FROM attempt(format('SELECT queen.' || call, :'id', :'receipt')) a LIMIT 1)
+FROM unnest(ARRAY['complete(%L, %L)', 'retry(%L, %L)', $$postpone(%L, %L, '0')$$, 'fail(%L, %L)']) call;
 SELECT receipt FROM queen.dequeue_any('{tenant jobs}', message_ids => ARRAY[:'id'::uuid], receipts => ARRAY[:'receipt'::uuid]);
 SELECT queen.cancel_jobs('tenant jobs', 'scheduled, ready, running, dead'), queen.retry_dead('tenant jobs', 'secret'),
 	queen.delete_dead('tenant jobs', 'secret'), queen.drop_queue('tenant jobs');
@@ -161,6 +163,7 @@ GRANT USAGE ON SCHEMA queen, test_tenants TO regress_queen_tenant, regress_queen
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA queen TO regress_queen_tenant, regress_queen_serves;
 ALTER ROLE regress_queen_tenant SET queen.tenant = 'aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa';
 GRANT SET ON PARAMETER queen.tenant TO regress_queen_serves;
+CREATE FUNCTION queues_by_owner() RETURNS SETOF text SECURITY DEFINER BEGIN ATOMIC SELECT queue FROM queen.describe_queues(); END;
 SET ROLE regress_queen_tenant;
 SELECT attempts(
 	$$SET queen.tenant = 'bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb'$$,
@@ -180,6 +183,13 @@ SELECT attempts(
 SELECT queue FROM queen.describe_queues();
 \c :database regress_queen_serves
 SET search_path = test_tenants;
+-- A role that may choose must choose, also inside a superuser's function, but it may choose the default tenant.
+SELECT attempts($$SELECT queen.enqueue('forgotten', '1')$$, $$SELECT stored('tenants')$$, 'SELECT count(*) FROM queues_by_owner()');
+BEGIN;
+SET LOCAL queen.tenant = '00000000-0000-0000-0000-000000000000';
+SELECT count(*) FROM queen.describe_queues() WHERE queue = 'forgotten';
+COMMIT;
+SELECT attempt($$SELECT queen.dequeue('forgotten')$$);
 SET queen.tenant = 'bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb';
 SELECT stored('tenants');
 -- A session that sets it before the library is loaded gains nothing.
