@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "log/pop/leases.h"
+#include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
 #include "server/rights/guards.h"
@@ -117,6 +118,14 @@ own_commits_are_lost(const pg_uuid_t *message_id, const pg_uuid_t *lease, Jsonb 
 		return !acked.isnull && lacks_ack(lease, Min(DatumGetInt64(acked.value), last_offset));
 	return (claims_success && json_option_flag(completed)) ||
 		   lacks_step(message_id, lease, json_array_read(json_field_jsonb(steps), "steps"));
+}
+
+bool
+own_commits_have_completion(Jsonb *committed)
+{
+	const JsonbValue *completed = committed != nullptr ? jsonb_member(committed, "completed") : nullptr;
+
+	return completed != nullptr && completed->type == jbvBool && completed->val.boolean;
 }
 
 QUEEN_FUNCTION(queen_check_lease)

@@ -23,6 +23,9 @@ const char *server_run_text();
 bool own_commits_are_lost(const pg_uuid_t *message_id, const pg_uuid_t *lease, Jsonb *committed, bool claims_success,
 						  int64 last_offset = PG_INT64_MAX);
 
+/* Whether the handler has completed its job in a transaction, which may or may not have committed. */
+bool own_commits_have_completion(Jsonb *committed);
+
 } // namespace queen
 
 #endif

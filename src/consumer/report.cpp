@@ -73,6 +73,7 @@ constexpr std::string_view outcome_words[] = {"complete", "retry",	   "fail",	  
 constexpr const char *status_words[] = {"lost", "locked", "invalid", "cancelled", "held", "done", "retrying", "dead"};
 
 constexpr const char *lost_commit = "a commit of its handler was lost in a crash or failover";
+constexpr const char *rolled_back = "its handler has completed it in a transaction that did not commit";
 
 struct Report
 {
@@ -85,6 +86,7 @@ struct Report
 	const ErrorData *result_refusal;
 	Jsonb *committed;
 	bool has_lost_commit;
+	bool is_rolled_back;
 	bool is_undrained; /* a lease has ended, and more messages may follow it */
 };
 
@@ -354,6 +356,29 @@ discard_if_commit_lost(Report *report)
 	report->has_lost_commit = true;
 }
 
+/*
+ * Once a handler has completed its job in a transaction, only that commit counts. If it has happened, the job is gone,
+ * and the retry finds nothing. A completion with an error stands, since it discards the job on purpose.
+ */
+void
+retry_if_rolled_back(Report *report)
+{
+	JobVerdict *verdict = &report->verdict;
+
+	report->is_rolled_back = verdict->message_id != nullptr && verdict->end == DeliveryEnd::complete &&
+							 verdict->handled_error == 0 && own_commits_have_completion(report->committed);
+	if (!report->is_rolled_back)
+		return;
+	*verdict = {.message_id = verdict->message_id,
+				.receipt = verdict->receipt,
+				.end = DeliveryEnd::retry,
+				.detail = CStringGetTextDatum(rolled_back),
+				.phase = verdict->phase,
+				.is_refused = true};
+	report->sends = {};
+	report->results = 0;
+}
+
 /* Only jobs can be sent: a push is written at the commit, when it is too late to refuse one report. */
 void
 send(Jsonb *message)
@@ -384,6 +409,7 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 		CHECK_FOR_INTERRUPTS();
 		(report.refusal == nullptr ? parse : parse_as_failure)(&report);
 		discard_if_commit_lost(&report);
+		retry_if_rolled_back(&report);
 		report.verdict.answer = {};
 		if (report.verdict.message_id != nullptr)
 			jobs.append(report.verdict);
@@ -470,6 +496,15 @@ write_answer(JsonWriter *out, const Report *report)
 
 		error.sqlerrcode = errcode_lease_lost;
 		error.message = psprintf("%s, so it is %s", lost_commit, is_undone ? "delivered again" : "a dead letter");
+		out->error(&error);
+	}
+	else if (report->is_rolled_back &&
+			 (answer->status == ReportStatus::retrying || answer->status == ReportStatus::dead))
+	{
+		ErrorData error = {};
+
+		error.sqlerrcode = ERRCODE_TRANSACTION_ROLLBACK;
+		error.message = pstrdup(rolled_back);
 		out->error(&error);
 	}
 	else if (const ErrorData *error = report->refusal != nullptr ? report->refusal : report->result_refusal)

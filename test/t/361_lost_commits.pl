@@ -126,7 +126,11 @@ $standby->start;
 my $job = new_job('rolled_back');
 $job->{committed} = account($job, completed => JSON::PP::true, steps => [ { step => 'charge' } ]);
 is(sql("SELECT ${\checked($job)}"), $job->{lease}, 'what is missing was rolled back by the handler, so its lease stays valid');
-is(report($job, 'complete') . ' ' . next_delivery($job), 'done none', 'and its outcome counts');
+is(report($job, 'complete'), 'retrying 40000', 'but after its own completion, only that commit would have completed the job');
+
+$job = new_job('step_rolled_back');
+$job->{committed} = account($job, steps => [ { step => 'charge' } ]);
+is(report($job, 'complete') . ' ' . next_delivery($job), 'done none', 'any other outcome counts');
 
 $job = new_job('malformed');
 $job->{committed} = '{"completed": true}';
