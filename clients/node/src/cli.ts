@@ -86,6 +86,8 @@ async function main(args: string[]): Promise<number> {
     console.error(`pg-queen: ${path} must export a Worker: "export default worker", or "module.exports = worker"`);
     return 1;
   }
+  // The module is the program, whose name marks its cron rules.
+  process.argv[1] = resolve(path);
   await worker.run(options);
   return 0;
 }

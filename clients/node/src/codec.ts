@@ -2,6 +2,7 @@
 import { isUint8Array } from 'node:util/types';
 import { kindOf } from './checks';
 import { toBuffer, toJson, type Encoded } from './encoding';
+import { parse } from './json';
 import { Postpone, Retry } from './signals';
 import type { Begin } from './sql/database';
 import type { Codec, JobInfo } from './types';
@@ -86,7 +87,7 @@ export async function unseal(codec: Codec | undefined, stored: unknown): Promise
   }
   if (!isUint8Array(bytes)) throw new DecodeError(stored, `decode must return bytes, not ${kindOf(bytes)}`);
   try {
-    return stored.json === undefined ? toBuffer(bytes) : JSON.parse(utf8.decode(bytes));
+    return stored.json === undefined ? toBuffer(bytes) : parse(utf8.decode(bytes));
   } catch {
     // The parser's error quotes the plaintext.
     throw new DecodeError(stored, 'the decoded bytes are not JSON');

@@ -2,6 +2,7 @@ import {
   isAnyArrayBuffer, isDate, isMap, isNativeError, isPromise, isRegExp, isSet, isUint8Array,
 } from 'node:util/types';
 import { messageOf } from './errors';
+import { fitsFloat, stringify, type Replacer } from './json';
 
 // JSON.stringify writes NUL and unpaired surrogates as escapes, and PostgreSQL refuses both.
 const UNSTORABLE = /(?<!\\)(?:\\\\)*\\u(?:0000|d[89a-f])/;
@@ -17,19 +18,22 @@ function refuseLoss(this: Record<string, unknown>, key: string, value: unknown):
   return value;
 }
 
-/** Drivers and ORMs return these for counts, for bigint columns, and for the time `infinity`. */
+/**
+ * Drivers and ORMs return these for counts, for bigint columns, and for the time `infinity`. A small BigInt would
+ * otherwise come back as a float. A large one may be a number of the job's message, and comes back as it is.
+ */
 function spellOut(this: Record<string, unknown>, key: string, value: unknown): unknown {
-  const isBeyondJson = typeof value === 'bigint' || value === Infinity || value === -Infinity;
+  const isBeyondJson = typeof value === 'bigint' ? fitsFloat(String(value)) : value === Infinity || value === -Infinity;
   return isBeyondJson ? String(value) : refuseLoss.call(this, key, value);
 }
 
 /** JSON that PostgreSQL accepts. Checking it here keeps a bad value from aborting the caller's transaction. */
-export function toJson(value: unknown, what: string, replacer?: typeof refuseLoss): string {
+export function toJson(value: unknown, what: string, replacer?: Replacer, slow = replacer): string {
   try {
-    const text = JSON.stringify(value, replacer) as string | undefined;
+    const text = stringify(value, replacer, slow);
     if (text === undefined) throw new Error(`its type is ${typeof value}`);
     // A replacer is slow, so it runs only where something may have been lost.
-    if (!replacer && (text.includes('null') || text.includes('{}'))) JSON.stringify(value, refuseLoss);
+    if (!replacer && (text.includes('null') || text.includes('{}'))) stringify(value, refuseLoss);
     if (text.includes('\\u') && UNSTORABLE.test(text)) {
       throw new Error('a string has a NUL or an unpaired surrogate');
     }
@@ -43,7 +47,7 @@ export function toJson(value: unknown, what: string, replacer?: typeof refuseLos
 /** Unlike a message, a result comes when the work is done, so what can be kept as text is not refused. */
 export function resultToJson(value: unknown, what: string): string {
   try {
-    return toJson(value, what);
+    return toJson(value, what, undefined, spellOut);
   } catch {
     return toJson(value, what, spellOut);
   }

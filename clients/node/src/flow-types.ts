@@ -62,7 +62,7 @@ export interface TransactionOptions<Source = TransactionSource> {
 /** What is left of a value that has been stored as JSON. */
 export type Stored<T> =
   T extends { toJSON(): infer Json } ? Json
-  : T extends bigint ? string
+  : T extends bigint ? string | bigint
   : T extends object ? { [Key in keyof T]: Stored<T[Key]> }
   : T;
 
@@ -79,13 +79,15 @@ export type SignalResult = 'signalled' | 'kept' | 'too_late' | 'finished' | 'abs
 export interface SignalOptions {
   /** A signal that would be `too_late` is `kept` for the job's next wait of that name. */
   keep?: boolean;
+  /** Returns `absent` if there is no such job, instead of throwing. */
+  missingOk?: boolean;
 }
 
 export interface ListStepsOptions {
   /** Only this step and its jobs. */
   step?: string;
   only?: 'steps' | 'jobs' | 'unfinished' | 'dead' | 'dependents';
-  /** The default is 1,000. */
+  /** By default, the list is complete. */
   maxRows?: number;
   /** The `resumeAfter` of the previous call's last row. */
   after?: string;

@@ -4,6 +4,7 @@ export { Cluster } from './cluster/cluster';
 export type { Duration } from './duration';
 export { Interruption, QueenError } from './errors';
 export type * from './flow-types';
+export { ExactNumber } from './json';
 export { Queen } from './queen';
 export { Postpone, Retry, Waiting } from './signals';
 export type { Adapter, Database } from './sql/drivers';

@@ -9,6 +9,7 @@ import { milliseconds, SECOND } from './duration';
 import { encode, toJson, type Encoded } from './encoding';
 import { QueenError } from './errors';
 import type { FlowJob, ListStepsOptions, SignalOptions, SignalResult, StepInfo, WaitOptions } from './flow-types';
+import { parse } from './json';
 import { OwnPool } from './pool';
 import { noteDuplicates, workerCodec } from './running';
 import { bind, type Begin } from './sql/database';
@@ -23,8 +24,9 @@ import type {
 const LONGEST_WAIT = 30 * SECOND;
 
 const SHARED_PUSH_OPTIONS = ['partition', 'headers'];
-const PUSH_MANY_OPTIONS = [...SHARED_PUSH_OPTIONS, 'dedupKey'];
+const PUSH_MANY_OPTIONS = [...SHARED_PUSH_OPTIONS, 'dedupKey', 'dedupWindow'];
 const PUSH_OPTIONS = [...PUSH_MANY_OPTIONS, 'delay', 'deliverAt'];
+const SIGNAL_OPTIONS = ['keep', 'missingOk'];
 
 function checkArray(messages: unknown): void {
   if (!Array.isArray(messages)) throw new TypeError(`the messages must be an array, not ${kindOf(messages)}`);
@@ -41,7 +43,7 @@ export function optionsOf(options: QueenOptions, config?: unknown): QueenOptions
 }
 
 /** Unlike a message, a signal cannot be bytes. */
-const asSignal = (value: unknown): unknown => JSON.parse(toJson(value, 'the signal'));
+const asSignal = (value: unknown): unknown => parse(toJson(value, 'the signal'));
 
 function callsOn(database: Database, caller?: string): Begin<ProducerCalls> {
   const begin = bind(database, caller);
@@ -95,11 +97,12 @@ export class Queen<Queues = AnyQueues> {
   }
 
   /**
-   * Returns a client whose calls are part of this transaction. By default it has the same codec. A call after its end
-   * throws (25P01; before Prisma 8, P2028). That check costs one statement for each transaction of Drizzle, Kysely or
-   * postgres.js, and for each call with TypeORM. Drizzle on node-postgres, postgres.js 3 and Kysely 0.27 let an ended
-   * transaction object run in its connection's next transaction, which is reliably detected only if queen has used that
-   * object before.
+   * Returns a client whose calls are part of this transaction. By default it has the same codec. A call before its
+   * start or after its end throws (25P01; before Prisma 8, P2028), and so does one on a pool. That check costs one
+   * statement for each transaction of Drizzle, Kysely or postgres.js, and for each call with TypeORM, an adapter, or a
+   * client of node-postgres that lacks `getTransactionStatus`. Drizzle on node-postgres, postgres.js 3 and Kysely 0.27
+   * let an ended transaction object run in its connection's next transaction, which is reliably detected only if queen
+   * has used that object before.
    */
   using(transaction: Database, options: QueenOptions = {}): Queen<Queues> {
     const begin = callsOn(transaction, 'using()');
@@ -112,8 +115,8 @@ export class Queen<Queues = AnyQueues> {
   /**
    * Adds a job to a work queue, and returns its id. A Buffer is sent as bytes, and anything else as JSON. So a Date
    * arrives as a string, a nested Buffer as `{ type, data }`, and an undefined property not at all. Throws a TypeError
-   * for an undefined message, a BigInt, NaN, an invalid Date, a Map, Set or plain Error, a cycle, and a string with a
-   * NUL or an unpaired surrogate.
+   * for an undefined message, NaN, an invalid Date, a Map, Set or plain Error, a cycle, and a string with a NUL or an
+   * unpaired surrogate. A BigInt is sent as a number.
    */
   async enqueue<Name extends QueueName<Queues>>(
     queue: Name, message: Queues[Name], options: EnqueueOptions = {},
@@ -186,21 +189,21 @@ export class Queen<Queues = AnyQueues> {
     return this.getJob(queue, id);
   }
 
-  /** Gives `value` to the job's `waitForSignal(name)`. It is kept if the job is not waiting yet. */
+  /** Gives `value` to the job's `waitForSignal(name)`. It is kept if the job is not waiting yet. No job: 42704. */
   async signalJob(
     queue: QueueName<Queues>, id: string, name: string, value: unknown = null, options: SignalOptions = {},
   ): Promise<SignalResult> {
-    const { keep } = checked(lastArgument(options, arguments[5]), ['keep']);
-    return this.sendEncoded([asSignal(value)], (calls, [sent]) => calls.signalJob(queue, id, name, sent?.json, keep));
+    const own = checked(lastArgument(options, arguments[5]), SIGNAL_OPTIONS);
+    return this.sendEncoded([asSignal(value)], (calls, [sent]) => calls.signalJob(queue, id, name, sent?.json, own));
   }
 
   /** Like `signalJob`, for the job that holds this `dedupKey`. */
   async signalByKey(
     queue: QueueName<Queues>, dedupKey: string, name: string, value: unknown = null, options: SignalOptions = {},
   ): Promise<SignalResult> {
-    const { keep } = checked(lastArgument(options, arguments[5]), ['keep']);
+    const own = checked(lastArgument(options, arguments[5]), SIGNAL_OPTIONS);
     return this.sendEncoded([asSignal(value)],
-      (calls, [sent]) => calls.signalByKey(queue, dedupKey, name, sent?.json, keep));
+      (calls, [sent]) => calls.signalByKey(queue, dedupKey, name, sent?.json, own));
   }
 
   /** Lets a dead job's step run again when the job is retried, and returns how many failures it has deleted. */

@@ -2,6 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { isDeepStrictEqual } from 'node:util';
 import { decode, encode } from './encoding';
+import { parse } from './json';
 import type { Codec } from './types';
 
 /** The codec of the calling handler's worker. A store slows down all promises, so none is entered without a codec. */
@@ -32,7 +33,7 @@ function isSuccessor(sent: unknown, running: unknown): boolean {
   if (sent === running) return Object(sent) === sent;
   try {
     const { json = 'null', base64 } = encode(sent);
-    return !isDeepStrictEqual(decode(JSON.parse(json), base64), running);
+    return !isDeepStrictEqual(decode(parse(json), base64), running);
   } catch {
     return false; // The caller has changed it since the enqueue, which has succeeded.
   }

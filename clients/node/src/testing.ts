@@ -10,6 +10,7 @@ import { clientConfig } from './config';
 import { decode, toJson } from './encoding';
 import { ignore } from './errors';
 import { typeField } from './job-type';
+import { parse, stringify } from './json';
 import { optionsOf } from './queen';
 import { Retry } from './signals';
 import { AdminCalls } from './sql/admin';
@@ -74,7 +75,7 @@ export async function enqueuedJobs(
   if (!codec) return stored;
   const jobs = await Promise.all(stored.map((job) => peekJob(codec, job)));
   if (json === undefined) return jobs;
-  const part: unknown = JSON.parse(json);
+  const part = parse(json);
   return jobs.filter(({ message }) => contains(message, part) || (Array.isArray(message) && message.includes(part)));
 }
 
@@ -167,7 +168,7 @@ export async function runJobs<Queues>(
       const holds = deliveries.map((job) => new JobHold(source, job as TakenJob, execute));
       // The handler may change its messages.
       const messages = holds.map(({ taken: { message = null, payload } }) => (
-        decode(JSON.parse(JSON.stringify(message)), payload)));
+        decode(parse(stringify(message) as string), payload)));
       await new JobRun(context, source, holds).start();
       for (const [i, hold] of holds.entries()) {
         reports.set(hold, await reportOf(hold, messages[i]));
@@ -253,7 +254,7 @@ async function reportOf({ source, taken, verdict, isWaiting }: JobHold, stored: 
     ...typeField(taken.headers ?? { queen_type: taken.type }),
     message: await peek(source.codec, stored),
     outcome: isWaiting ? 'waiting' : OUTCOMES[outcome],
-    ...(result !== undefined && { result: await peek(source.codec, JSON.parse(result)) }),
+    ...(result !== undefined && { result: await peek(source.codec, parse(result)) }),
     ...(error !== undefined && outcome !== 'postpone' && { error }),
   };
 }

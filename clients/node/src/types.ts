@@ -18,7 +18,7 @@ export interface Codec {
   readonly name: string;
   /** Null stores the message as it is. */
   encode(data: Buffer): Uint8Array | null | PromiseLike<Uint8Array | null>;
-  /** Throws a `Retry` or a `Postpone` if it may succeed later. Any other error makes a dead letter. */
+  /** Throws a `Retry` or a `Postpone` if it may succeed later. After another error, a job is a dead letter. */
   decode(data: Buffer): Uint8Array | PromiseLike<Uint8Array>;
 }
 
@@ -43,6 +43,8 @@ export interface EnqueueOptions {
   key?: string;
   /** Jobs with the same `dedupKey` are duplicates. */
   dedupKey?: string;
+  /** The `dedupKey` rejects duplicates for this long, even after the job has ended. */
+  dedupWindow?: Duration;
   onDuplicate?: 'drop' | 'replace' | 'error';
   maxAttempts?: number;
   headers?: MessageHeaders;
@@ -53,6 +55,8 @@ export interface PushManyOptions {
   partition?: string;
   /** Drops the message if the partition has recently received the same key. */
   dedupKey?: string;
+  /** For how long, in place of the queue's `dedup_window`. It must be the same for all messages of a call. */
+  dedupWindow?: Duration;
   headers?: MessageHeaders;
 }
 
@@ -62,7 +66,8 @@ export interface PushOptions extends PushManyOptions {
 }
 
 /** The same options for all messages, or a function that returns those of each. */
-export type OptionsForMany<Options, T> = Omit<Options, 'dedupKey'> | ((message: T, index: number) => Options);
+export type OptionsForMany<Options, T> =
+  Omit<Options, 'dedupKey' | 'dedupWindow'> | ((message: T, index: number) => Options);
 
 export interface CronOptions
   extends Pick<EnqueueOptions, 'type' | 'priority' | 'ttl' | 'key' | 'maxAttempts' | 'headers'> {
@@ -81,9 +86,9 @@ export interface CronOptions
 /** Messages that commit with a transaction on a proxy. They are JSON, and get their ids when they are forwarded. */
 export interface Outbox<Queues = AnyQueues> {
   enqueue<Name extends QueueName<Queues>>(
-    queue: Name, message: Queues[Name], options?: Omit<EnqueueOptions, 'maxAttempts'>): Promise<void>;
+    queue: Name, message: Queues[Name], options?: Omit<EnqueueOptions, 'maxAttempts' | 'dedupWindow'>): Promise<void>;
   push<Name extends QueueName<Queues>>(
-    queue: Name, message: Queues[Name], options?: Omit<PushManyOptions, 'dedupKey'>): Promise<void>;
+    queue: Name, message: Queues[Name], options?: Omit<PushManyOptions, 'dedupKey' | 'dedupWindow'>): Promise<void>;
 }
 
 /** The node of a cluster that has delivered a job or a message. */

@@ -94,7 +94,7 @@ test('what cannot be stored is refused before the statement, so the transaction 
   const circular = {};
   circular.self = circular;
   const refused = [
-    undefined, () => {}, { n: 1n }, circular, 'a\0b', '\\\0', { '\ud800': 1 }, [NaN], { n: Infinity },
+    undefined, () => {}, circular, 'a\0b', '\\\0', { '\ud800': 1 }, [NaN], { n: Infinity },
     { map: new Map([[1, 2]]) }, new Set([1]), Promise.resolve(1), new ArrayBuffer(1), { a: new Error('x') },
     [new Date(NaN)],
   ];

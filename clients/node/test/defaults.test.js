@@ -1,7 +1,13 @@
 const assert = require('node:assert/strict');
+const { spawnSync } = require('node:child_process');
+const { mkdirSync, mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
 const { test } = require('node:test');
 const { Queen, Worker } = require('pg-queen');
-const { pool, reaches, warningsOf, workQueue } = require('./support');
+const {
+  column, createWorker, logQueue, pool, queen, range, reaches, rows, warningsOf, workQueue,
+} = require('./support');
 
 test('defaults other than those of 1.4 are refused', (t) => {
   for (const make of [
@@ -38,4 +44,74 @@ test('a client and a worker take the defaults of 1.4 as their only option', asyn
   const id = await own.enqueue(queue, 1);
   await new Worker({ defaults: '1.4' }).work(queue, () => 'done').run({ burst: true });
   assert.deepEqual([(await reaches(queue, id, 'completed')).result, warnings], ['done', []]);
+});
+
+test('a worker deletes only the cron rules of its application, and adopts those of 1.4', async (t) => {
+  const queue = await workQueue();
+  const start = (application, ...names) => names.reduce((worker, name) => worker.cron(queue, name, '@yearly', 1),
+    createWorker(t, { application }).work(queue, () => {})).run({ burst: true });
+  const rules = () => column('SELECT timer_key FROM queen.list_cron_rules($1) ORDER BY 1', queue);
+  await queen.declareCron(queue, 'old', '@yearly', 1, { headers: { declared_by: 'pg-queen' } });
+  await start('mail', 'digest');
+  assert.deepEqual(await rules(), ['digest', 'old']);
+  await start('shop', 'old', 'report');
+  await start('shop', 'report');
+  assert.deepEqual(await rules(), ['digest', 'report']);
+});
+
+test('an application is named after its package and main file, wherever it is installed', (t) => {
+  const top = mkdtempSync(join(tmpdir(), 'release-'));
+  t.after(() => rmSync(top, { recursive: true }));
+  const code = `console.log(require(${JSON.stringify(require.resolve('../dist/worker/application'))})
+    .defaultApplication())`;
+  mkdirSync(join(top, 'jobs'));
+  writeFileSync(join(top, 'package.json'), '{"name": "shop", "main": "jobs/mail.js"}');
+  for (const file of ['jobs/mail.js', 'report.cjs']) writeFileSync(join(top, file), code);
+  const nameOf = (path) => String(spawnSync(process.execPath, [join(top, path)]).stdout).trim();
+  assert.deepEqual(['.', 'jobs/mail', 'report.cjs'].map(nameOf), ['shop/jobs/mail', 'shop/jobs/mail', 'shop/report']);
+});
+
+test('a signal for no job throws, unless it may miss', async () => {
+  const queue = await workQueue();
+  for (const signal of [
+    (options) => queen.signalJob(queue, '01a22986-7a10-7c42-8f6e-a3d9e1c24715', 'go', 1, options),
+    (options) => queen.signalJob(queue, undefined, 'go', 1, options),
+    (options) => queen.signalByKey(queue, 'nobody', 'go', 1, options),
+  ]) {
+    await assert.rejects(signal(), { code: '42704' });
+    assert.equal(await signal({ missingOk: true }), 'absent');
+  }
+});
+
+test('a missing name never means all', async () => {
+  const queue = await workQueue();
+  await queen.declareCron(queue, 'kept', '@yearly', 1);
+  const [id] = await column('SELECT message_id FROM queen.list_jobs($1)', queue);
+  assert.equal(await queen.cancelJob(queue, undefined), 'absent');
+  for (const missing of [undefined, null, '']) {
+    await assert.rejects(queen.unscheduleCron(queue, missing), { code: /^22/ });
+    await assert.rejects(queen.forgetFailure(queue, id, missing), { code: /^22/ });
+  }
+  assert.deepEqual(await column('SELECT timer_key FROM queen.list_cron_rules($1)', queue), ['kept']);
+});
+
+test('a list is complete', async () => {
+  const queue = await workQueue();
+  const flow = range(1001).map((message) => ({ queue, message, needs: ['first'] }));
+  const [id] = await queen.enqueueFlow([{ queue, name: 'first', message: 0 }, ...flow]);
+  assert.equal((await queen.listSteps(queue, id)).length, 1001);
+});
+
+test('a dedupWindow outlasts its job, and holds in a log that has none', async (t) => {
+  const [queue, log] = [await workQueue(), await logQueue({ dedup_window: 0 })];
+  const options = (dedupKey) => ({ dedupKey, dedupWindow: '1 day' });
+  const send = async () => [
+    await queen.enqueue(queue, 1, options('a')), await queen.enqueueMany(queue, ['b'], options),
+    await queen.push(log, 1, options('a')), await queen.pushMany(log, ['b'], options),
+  ];
+  const ids = await send();
+  await createWorker(t).work(queue, () => {}).run({ burst: true });
+  assert.deepEqual(await send(), ids);
+  assert.equal((await rows('SELECT FROM queen.list_messages($1)', log)).length, 2);
+  await assert.rejects(queen.pushMany(log, [1, 2], (n) => ({ dedupKey: 'c', dedupWindow: n })), /same dedupWindow/);
 });

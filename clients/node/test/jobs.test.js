@@ -22,7 +22,7 @@ test('a handler sees its job, and what it returns is the result', async (t) => {
 
 test('a job whose result cannot be stored is completed all the same', async (t) => {
   const queue = await workQueue();
-  const worker = createWorker(t).work(queue, () => 1n);
+  const worker = createWorker(t).work(queue, () => new Map());
   await worker.start();
   assert.equal((await reaches(queue, await queen.enqueue(queue, 1), 'completed')).attempts, 1);
   assert.match(worker.lines.join(), /completed without its result/);

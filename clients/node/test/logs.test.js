@@ -105,8 +105,8 @@ test('a batch that throws completes nothing', async (t) => {
   assert.deepEqual([batches[0], batches.slice(1).flat()], [[0, 1, 2], range(5)]);
 });
 
-test('a message that does not parse is a dead letter, and keeps its idempotency key in a redrive', async (t) => {
-  const queue = await logQueue();
+test('a message that has used its deliveries keeps its idempotency key in a redrive', async (t) => {
+  const queue = await logQueue({ max_deliveries: 1 });
   const ids = await queen.pushMany(queue, [1, 'two', 3]);
   const keys = [];
   let isStrict = true;
@@ -116,7 +116,7 @@ test('a message that does not parse is a dead letter, and keeps its idempotency 
   await drained(queue);
   assert.deepEqual(await deadLetters(queue), [['two', 'TypeError: message.toFixed is not a function']]);
   isStrict = false;
-  await rows("SELECT queen.retry_dead($1, before => 'infinity')", queue);
+  await rows("SELECT queen.retry_dead($1, before => 'infinity', out_of_order => true)", queue);
   await drained(queue);
   assert.deepEqual(keys, [ids[0], ids[2], ids[1]]);
 });
@@ -138,6 +138,20 @@ test('a message that is acknowledged in its own transaction takes effect once', 
   }).start();
   await drained(queue);
   assert.deepEqual(await column(`SELECT n FROM ${table} ORDER BY position`), range(20));
+});
+
+test('after ack(tx), only that commit completes a message', async (t) => {
+  for (const options of [{ batchSize: 1 }, { maxPartitions: 2 }]) {
+    const [queue, seen] = [await logQueue({ retry_delay: 0 }), []];
+    await queen.pushMany(queue, range(3));
+    await createWorker(t).consumeBatch(queue, async ([message]) => {
+      const end = message.message === 1 && !seen.includes('1 ROLLBACK') ? 'ROLLBACK' : 'COMMIT';
+      await inTransaction((tx) => message.ack(tx), end);
+      seen.push(`${message.message} ${end}`);
+    }, { batchSize: 1, ...options }).start();
+    await drained(queue);
+    assert.deepEqual(seen, ['0 COMMIT', '1 ROLLBACK', '1 COMMIT', '2 COMMIT']);
+  }
 });
 
 test('a handler that has lost its lease is told, and the worker starts no other in its partition', async (t) => {

@@ -270,15 +270,14 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
   });
 }
 
-test('node-postgres: a client works without a transaction, and using warns of a released one', async (t) => {
+test('node-postgres: a client works without a transaction, and using refuses a released one', async (t) => {
   const { transaction } = libraries['node-postgres'].open(t);
   const [queue, warnings, client] = [await workQueue(), warningsOf(t), await pool.connect()];
   const own = new Queen(client, { codec: codecAfter(Promise.resolve()) });
   await own.declareCron(queue, 'yearly', '@yearly', 1).finally(() => client.release());
   assert.deepEqual([await messagesIn(queue), warnings], [[1], []]);
   const stale = await transaction((tx) => queen.using(tx));
-  await transaction(() => stale.enqueue(queue, 2));
-  assert.match(warnings.join(), /was released/);
+  await transaction(() => assert.rejects(stale.enqueue(queue, 2), { code: '25P01' }));
 });
 
 const wrappers = {

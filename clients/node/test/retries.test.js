@@ -2,15 +2,14 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { Retry, Worker } = require('pg-queen');
-const { column, createWorker, intercept, logQueue, queen, range, value } = require('./support');
+const { column, createWorker, intercept, lag, logQueue, pool, queen, range, value } = require('./support');
 
-// One more than the standard retries allow.
 const ATTEMPTS = 1001;
 
 const dead = (queue) => column('SELECT message FROM queen.search_dead($1)', queue);
 
-for (const choice of [{ retries: 'unlimited' }, { queueOptions: { max_deliveries: 'unlimited' } }]) {
-  test(`a partition outwaits the standard retries with ${JSON.stringify(choice)}`, async (t) => {
+for (const choice of [{}, { retries: 'standard' }]) {
+  test(`a partition waits at a failing message with ${JSON.stringify(choice)}`, async (t) => {
     const [queue, seen, lasts] = [await logQueue(), [], []];
     const worker = createWorker(t, { onError: (_, { isLast }) => lasts.push(isLast) });
     worker.consume(queue, ({ message, attempt }) => {
@@ -27,7 +26,7 @@ for (const choice of [{ retries: 'unlimited' }, { queueOptions: { max_deliveries
   });
 }
 
-test('only a consumer that asks declares unlimited retries', async (t) => {
+test('a worker declares no retries', async (t) => {
   const [queue, declarations] = [await logQueue(), []];
   intercept(t, (send, { call, values }) => {
     if (call === 'declare') declarations.push(values);
@@ -38,8 +37,7 @@ test('only a consumer that asks declares unlimited retries', async (t) => {
     .consume(queue, () => {}, { group: 'standard', retries: 'standard' })
     .consumeBatch(queue, () => {}, { group: 'waiting', retries: 'unlimited' })
     .run({ burst: true });
-  assert.deepEqual(declarations[0].match(/"group":[^}]*"defaults":"\w+"/g),
-    ['"group":"waiting","start":"earliest","defaults":"unlimited"']);
+  assert.doesNotMatch(declarations[0], /"defaults"/);
 });
 
 test('retries are standard or unlimited, and only for a log', () => {
@@ -49,10 +47,19 @@ test('retries are standard or unlimited, and only for a log', () => {
   assert.throws(() => new Worker().work('q', () => {}, { retries: 'unlimited' }), /unknown option "retries"/);
 });
 
-test("a queue's limit that prevails is logged", async (t) => {
-  const worker = createWorker(t).consume(await logQueue({ max_deliveries: 3 }), () => {}, { retries: 'unlimited' });
-  await worker.run({ burst: true });
-  assert.match(worker.lines.join(), /gives up on a message after 3 deliveries/);
+test('a partition waits at a message that cannot be parsed, decoded, or handled in one transaction', async (t) => {
+  const fine = () => {};
+  for (const [message, method, handler, options] of [
+    ['bad', 'consume', fine, { parse: (text) => assert.equal(text, 'next') }],
+    ['bad', 'consumeBatch', fine, { parse: (text) => assert.equal(text, 'next'), maxPartitions: 2 }],
+    [{ queen_codec: 'missing', json: '' }, 'consume', fine, {}],
+    ['bad', 'consume', (_, tx) => tx.query('SELECT 1; COMMIT'), { transaction: pool }],
+  ]) {
+    const queue = await logQueue({ retry_delay: '1 h' });
+    await queen.pushMany(queue, [message]);
+    await createWorker(t)[method](queue, handler, options).run({ burst: true });
+    assert.deepEqual([await lag(queue), await dead(queue)], [1, []]);
+  }
 });
 
 test('of retries that share a batch, only the culprit uses an attempt', async (t) => {

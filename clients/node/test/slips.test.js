@@ -5,7 +5,7 @@ const { Pool } = require('pg');
 const { Cluster, Queen, Worker } = require('pg-queen');
 const { runJobs, withRollback } = require('pg-queen/testing');
 const {
-  column, createWorker, gate, inTransaction, logQueue, pool, queen, warningsOf, workQueue,
+  column, createWorker, expire, gate, inTransaction, logQueue, pool, queen, reaches, warningsOf, workQueue,
 } = require('./support');
 
 test('an unknown object is never taken for a configuration', () => {
@@ -90,15 +90,12 @@ test('a slip that may be harmless gets one warning', async (t) => {
   });
   await inTransaction((tx) => queen.using(tx).enqueue(queue, 1, false));
   const slips = [
-    [/using.. was given no open/, async () => (await inTransaction((tx) => queen.using(tx))).enqueue(queue, 1)],
     [/without a dedupKey/, () => queen.enqueue(queue, 1, { onDuplicate: 'replace' })],
     [/no method warn/, () => new Worker({ logger: console.log })],
     [/onConnect/, () => new Worker({ connection: { onConnect() {} } })],
     [/stop.. takes no options/, () => new Worker().stop({ timeout: 1 })],
     [/unknown option "schedule"/, () => run(new Worker(), { schedule: true })],
-    [/has not called next/, () => run(new Worker().use(() => {}).work(queue, () => {}))],
     [/fail.. has no effect/, () => run(new Worker().work(queue, (job) => { setImmediate(() => job.fail()); }))],
-    [/complete.. was given no/, () => runKeyed((job) => job.complete(pool))],
     [/under its own dedupKey/, () => runKeyed((job) => queen.enqueue(job.queue, 2, { dedupKey: 'k' }))],
   ];
   for (const [expected, slip] of slips) {
@@ -119,12 +116,47 @@ test('a middleware that does not await next() does not complete a job that fails
   }
 });
 
-test('an ordinary duplicate, a middleware that filters, and enqueue as a callback get no warning', async (t) => {
+test('a middleware that does not call next() fails the attempt, unless it chooses an outcome', async (t) => {
+  const [queue, late, handled] = [await workQueue({ retry_delay: '1 h' }), [], []];
+  for (const [middleware, state, error] of [
+    [() => {}, 'retrying', /without calling next/],
+    [(_, next) => late.push(next), 'retrying', /without calling next/],
+    [({ deliveries: [job] }) => job.fail('unwanted'), 'dead', /unwanted/],
+  ]) {
+    const id = await queen.enqueue(queue, 1);
+    await createWorker(t).use(middleware).work(queue, () => handled.push(id)).run({ burst: true });
+    assert.match((await reaches(queue, id, state)).lastError, error);
+  }
+  await late[0]();
+  assert.deepEqual(handled, []);
+});
+
+test('using() without a transaction sends nothing', async () => {
+  const [queue, client] = [await workQueue(), await pool.connect()];
+  const adapterOf = (database) => ({ executeSql: (text, values) => database.query(text, values) });
+  const slowCodec = { name: 'slow', encode: async (data) => data, decode: (data) => data };
+  try {
+    await assert.rejects(queen.using(pool).enqueue(queue, 1), /using.. needs a transaction/);
+    for (const database of [client, adapterOf(client), adapterOf(pool), { query: (given) => pool.query(given) }]) {
+      for (const codec of [null, slowCodec]) {
+        await assert.rejects(queen.using(database, { codec }).enqueue(queue, 1), { code: '25P01' });
+      }
+    }
+    await client.query('BEGIN');
+    await Promise.all([queen.using(adapterOf(client)).enqueue(queue, 'in time'), client.query('COMMIT')]);
+    await client.query('BEGIN');
+    await Promise.all([client.query('ROLLBACK'), assert.rejects(queen.using(client).enqueue(queue, 1))]);
+  } finally {
+    client.release();
+  }
+  assert.deepEqual(await column('SELECT message FROM queen.list_jobs($1)', queue), ['in time']);
+});
+
+test('an ordinary duplicate and enqueue as a callback get no warning', async (t) => {
   const [queue, warnings, started, finish] = [await workQueue(), warningsOf(t), gate(), gate()];
   const enqueue = () => queen.enqueue(queue, { since: new Date(0) }, { dedupKey: 'k' });
   await enqueue();
-  const running = createWorker(t).use(({ deliveries }, next) => (deliveries[0].message ? next() : undefined))
-    .work(queue, () => { started.open(); return finish; }).run({ burst: true });
+  const running = createWorker(t).work(queue, () => { started.open(); return finish; }).run({ burst: true });
   await started;
   await Promise.all([enqueue(), ...[0, 0].map(queen.enqueue.bind(queen, queue))]).finally(finish.open);
   await running;
@@ -137,10 +169,23 @@ test('an adapter may return the rows with their metadata', async () => {
   assert.equal((await own.getJob(queue, await own.enqueue(queue, 1))).message, 1);
 });
 
-test('a handler that returns after the rollback of complete() gets a warning', async (t) => {
-  const queue = await workQueue();
-  await queen.enqueueMany(queue, ['COMMIT', 'ROLLBACK']);
-  const worker = createWorker(t).work(queue, (job) => inTransaction((tx) => job.complete(tx), job.message));
-  await worker.run({ burst: true });
-  assert.equal(worker.lines.filter((line) => line.includes('has not committed')).length, 1);
+test('after complete(tx), only that commit completes the job', async (t) => {
+  const queue = await workQueue({ retry_delay: '1 h' });
+  const ids = await queen.enqueueMany(queue, ['COMMIT', 'ROLLBACK', 'no transaction']);
+  await createWorker(t).work(queue, (job) => (job.message === 'no transaction'
+    ? job.complete(pool) : inTransaction((tx) => job.complete(tx), job.message))).run({ burst: true });
+  const jobs = await Promise.all(ids.map((id) => queen.getJob(queue, id)));
+  assert.deepEqual(jobs.map(({ state }) => state), ['completed', 'retrying', 'dead']);
+  assert.match(jobs[1].lastError, /did not commit/);
+});
+
+test('complete(tx) after the next delivery throws, and tells the handler', async (t) => {
+  const [queue, outcomes] = [await workQueue({ retry_delay: 0 }), []];
+  await queen.enqueue(queue, 1);
+  await createWorker(t, { concurrency: 1, timing: { heartbeat: 3_600_000 } }).work(queue, async (job) => {
+    await expire(job.id);
+    await column('SELECT message_id FROM queen.dequeue($1)', queue);
+    outcomes.push(await inTransaction((tx) => job.complete(tx)).catch(({ code }) => [code, job.signal.reason.kind]));
+  }).run({ burst: true });
+  assert.deepEqual(outcomes, [['QN001', 'lost']]);
 });

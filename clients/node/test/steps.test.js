@@ -491,7 +491,7 @@ test('a job waits again for a name, and gets signals by its key, or that were ke
   assert.deepEqual([await signal(), await signal('lost'), await signal(false, { keep: true })],
     ['signalled', 'too_late', 'kept']);
   assert.deepEqual((await run()).result, ['nothing', true, false]);
-  assert.equal(await signal(), 'absent');
+  assert.equal(await signal(1, { missingOk: true }), 'absent');
 }));
 
 test('a renamed signal wakes the job', () => {

@@ -89,7 +89,7 @@ export async function flow(queen: Queen<Queues>) {
   new Worker<Queues>().work('mail', (job: Job<Queues['mail']>) => job.id).work('orders', async (job) => {
     const plain: Job = job;
     const { at } = await plain.step('charge', async () => ({ at: new Date() }));
-    (await plain.step('count', () => [{ rows: 1n }]))[0].rows.toUpperCase();
+    (await plain.step('count', () => [{ rows: 1n }]))[0].rows.toString();
     const [end] = await job.children<number>('a', [{ message: { total: 1 } }, { queue: 'mail', message: { to: at } }]);
     if (end.state === 'completed') end.result.toFixed();
     (await job.needs<{ first: string }>()).first.result?.toUpperCase();

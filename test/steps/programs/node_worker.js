@@ -188,9 +188,9 @@ worker.work('part', async (job, client) => {
   if (!await isUp(job.message, 'part')) job.fail('a bad part');
 }, { transaction: pool });
 
-worker.work('webhook', ({ message: { queue, id, name, value, keep } }) => queen.signalJob(queue, id, name, value ?? undefined, { keep }));
+worker.work('webhook', ({ message: { queue, id, name, value, keep } }) => queen.signalJob(queue, id, name, value ?? undefined, { keep, missingOk: true }));
 worker.work('place_order', ({ message }) => queen.enqueue('approval', message, { dedupKey: message }));
-worker.work('approve_order', ({ message }) => queen.signalByKey('approval', message, 'approval', 'ann'));
+worker.work('approve_order', ({ message }) => queen.signalByKey('approval', message, 'approval', 'ann', { missingOk: true }));
 worker.work('place_flow', ({ message }) => queen.enqueueFlow([
   { queue: 'part', message, name: 'part' },
   { queue: 'checkout', message, needs: ['part'], dedupKey: message },

@@ -12,10 +12,10 @@ export class AdminCalls extends Calls {
   /** The jobs that wait, which is none if the queue does not exist. An error would abort the transaction. */
   async waitingJobs(queue: string, containing: string | undefined, onlyForTime = false): Promise<JobInfo[]> {
     const exists = await this.value(sql`SELECT kind AS value FROM queen.describe_queues(${queue})`)
-      || await this.value(sql`SELECT 'timers' AS value FROM queen.list_timers(${queue}) LIMIT 1`);
+      || await this.value(sql`SELECT 'timers' AS value FROM queen.list_timers(${queue}, max_rows => 1)`);
     if (!exists) return [];
     const jobs = await this.values(sql`
-      SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, 'scheduled, ready, retrying, waiting', max_rows => 10000${
+      SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, 'scheduled, ready, retrying, waiting'${
         named({ containing: cast(containing, 'jsonb') })}) job
       WHERE message_id IS NOT NULL AND ${onlyForTime ? WAITS_FOR_TIME : sql`true`}`);
     return jobs.map(toJobInfo);

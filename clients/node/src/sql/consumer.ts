@@ -1,4 +1,5 @@
 import { isOlder, Outdated } from '../errors';
+import { parse } from '../json';
 import { Calls, type Extension } from './calls';
 import { IS_PROXY, routed } from './cluster';
 import type { Execute } from './database';
@@ -67,7 +68,7 @@ export class ConsumerCalls extends Calls {
       WHERE pg_backend_pid() = ${processId}::bigint`);
   }
 
-  /** Returns whether the delivery was still valid. */
+  /** Returns false if the job was cancelled, and throws QN001 if it is no longer this delivery's. */
   async complete(receipt: Receipt, result: string | undefined): Promise<boolean> {
     return await this.value(sql`
       SELECT queen.complete(${receipt.id}::uuid, ${leaseOf(receipt)}, ${result}::jsonb)::text
@@ -80,13 +81,13 @@ export class ConsumerCalls extends Calls {
   }
 
   async loadSteps({ id, lease }: Receipt): Promise<LoadedSteps> {
-    return JSON.parse(
+    return parse(
       await this.value(sql`SELECT queen.load_steps(${id}::uuid, ${lease}::uuid)::text AS value`)) as LoadedSteps;
   }
 
   async awaitStep(receipt: Receipt, { name, timeout, options = {} }: Wait): Promise<Step> {
     // A result that was undefined must not come back as null.
-    return JSON.parse(await this.value(sql`
+    return parse(await this.value(sql`
       SELECT concat('{"outcome":"', outcome, '"', ',"result":' || result::text, '}') AS value
       FROM queen.await_step(${receipt.id}::uuid, ${leaseOf(receipt)}, ${name}, ${timeout}::interval,
         ${JSON.stringify(options)}::jsonb)${this.guard}`)) as Step;
@@ -94,6 +95,12 @@ export class ConsumerCalls extends Calls {
 
   async ack(receipt: Receipt, upTo: number): Promise<void> {
     await this.rows(sql`SELECT queen.ack(${leaseOf(receipt)}, ${upTo}::bigint)::text${this.guard}`);
+  }
+
+  /** check_lease looks only if it is told of another run of the server. What a failover has lost does not count. */
+  async isAckRolledBack(lease: string, run: string | undefined, acked: number): Promise<boolean> {
+    const checked = (server_run = '?') => leaseOf({ lease, committed: JSON.stringify({ server_run, acked }) });
+    return await this.value(sql`SELECT (${checked()} <> ${checked(run)})::text AS value`) === 'true';
   }
 
   /** Fails a handler's statement on any other server (QN005), which would only say that it lacks the delivery. */

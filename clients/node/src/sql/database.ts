@@ -3,8 +3,8 @@
  * connection after its end, where a job would commit by itself. Only the server knows whether a ROLLBACK was ahead of
  * a statement, so there the statement carries the condition.
  */
-import { kindOf, warnOnce } from '../checks';
-import { ignore, transactionEnded } from '../errors';
+import { kindOf } from '../checks';
+import { ignore, Misplaced, transactionEnded } from '../errors';
 import { driverOf, SUPPORTED, type Database, type Driver } from './drivers';
 import { guard, guardKysely } from './guard';
 import { sql, type Sql } from './statement';
@@ -31,15 +31,12 @@ export function firstColumn(row: unknown): string {
   return (typeof row === 'string' ? row : Object.values(row ?? {})[0]) as string;
 }
 
-function direct(driver: Driver, caller?: string): Execute {
+function direct(driver: Driver): Execute {
   return async (statement) => {
     const { text, values } = statement.compile(driver.style ?? 'text');
     const result: unknown = await driver.executeSql(text, values);
     const rows = Array.isArray(result) ? result : (Object(result) as { rows?: unknown }).rows;
     if (!Array.isArray(rows)) throw new TypeError(`the adapter must return the rows, not ${kindOf(result)}`);
-    if (caller && (driver.kind === 'pool' || driver.hasCommitted?.())) {
-      warnOnce(`${caller} was given no open transaction, so the call has committed by itself`);
-    }
     // Sequelize returns [rows, metadata]. A row that is an array has only text.
     const [first] = rows as unknown[];
     const isPair = Array.isArray(first) && first.every((row) => Object(row) === row);
@@ -48,8 +45,9 @@ function direct(driver: Driver, caller?: string): Execute {
 }
 
 /** The statement raises no error, since that would abort the transaction that has the connection now. */
-function guarded(execute: Execute, began: string, marks = '0'): Execute {
-  const isOpen = sql`(${BEGAN} = ${began}::numeric AND ${MARKS} >= ${marks}::integer)`;
+function guarded(execute: Execute, began: string | undefined, marks = '0'): Execute {
+  const isMarked = sql`${MARKS} >= ${marks}::integer`;
+  const isOpen = began === undefined ? sql`(${isMarked})` : sql`(${BEGAN} = ${began}::numeric AND ${isMarked})`;
   return async (statement) => {
     if (!/^\s*SELECT/.test(statement.parts[0] ?? '')) return execute(statement);
     const rows = await execute(sql`SELECT value::text FROM (${statement}) call (value) WHERE ${isOpen}
@@ -59,8 +57,13 @@ function guarded(execute: Execute, began: string, marks = '0'): Execute {
   };
 }
 
+/** Outside of a transaction, a mark is gone by the next statement. Both are sent at once, ahead of any COMMIT. */
+function inAnyTransaction(execute: Execute): Execute {
+  return async (statement) => (await Promise.all([execute(MARK), guarded(execute, undefined, '1')(statement)]))[1];
+}
+
 /** Confines later statements to the transaction and savepoint that are current now. */
-async function mark(database: Database, { kind, isTransaction }: Driver, execute: Execute): Promise<Execute> {
+async function mark(database: Database, { kind }: Driver, execute: Execute, isTransaction?: boolean): Promise<Execute> {
   const [, began, marks, isInBlock] = /^(\S+) (\d+) ([tf])$/.exec(firstColumn((await execute(MARK))[0])) ?? [];
   if (began === undefined) throw new TypeError('the adapter must return the rows as they are');
   if (!isTransaction && isInBlock === 'f') return execute;
@@ -77,27 +80,30 @@ export function bind(database: Database, caller?: string): Begin {
   }
   guard(database);
   // Unlike an ORM, a Pool of node-postgres never joins a transaction of the caller's context.
-  if (first.kind === 'pool' && 'idleCount' in database) {
-    const execute = direct(first, caller);
+  if (first.kind === 'pool' && 'idleCount' in database && !caller) {
+    const execute = direct(first);
     return () => execute;
   }
   const needsTransaction = caller !== undefined || first.isTransaction;
   return (isDeferred) => {
     const driver = driverOf(database) ?? first;
     const { kind, isTransaction } = driver;
-    const execute = direct(driver, caller);
-    if (kind === 'session' && isTransaction === false && needsTransaction) throw transactionEnded();
-    if (driver.checkout !== first.checkout) {
-      if (isTransaction) throw transactionEnded();
-      if (caller) warnOnce(`the client of ${caller} was released, so the call may be part of another transaction`);
+    const execute = direct(driver);
+    if (kind === 'pool' && caller) {
+      throw new Misplaced(`${caller} needs a transaction, but got a pool or an ORM, where it would commit by itself; `
+        + 'pass the transaction, or leave that call out');
     }
+    if (kind === 'session' && isTransaction === false && needsTransaction) throw transactionEnded();
+    if (driver.checkout !== first.checkout && (isTransaction ?? caller)) throw transactionEnded();
     if (kind === 'pool' && 'withoutPlugins' in database) {
       return (statement) => execute(statement).finally(() => { guardKysely(database); });
     }
-    if (!isTransaction && !(isDeferred && kind === 'session')) return execute;
+    if (!isTransaction && !(isDeferred && kind === 'session')) {
+      return caller && driver.mayAutocommit ? inAnyTransaction(execute) : execute;
+    }
     const began = beginnings.get(database);
     if (began !== undefined && !isDeferred) return guarded(execute, began);
-    const marked = mark(database, driver, execute);
+    const marked = mark(database, driver, execute, caller !== undefined || isTransaction);
     marked.catch(ignore);
     return async (statement) => (await marked)(statement);
   };

@@ -40,8 +40,8 @@ export interface Driver extends Adapter {
   kind?: 'pool' | 'session';
   /** The default is `text`. */
   style?: ParameterStyle;
-  /** Has the last statement committed by itself? */
-  hasCommitted?: () => boolean;
+  /** Only the server knows whether a statement would run in a transaction. */
+  mayAutocommit?: boolean;
   /** Changes each time a pool hands out the connection. */
   checkout?: unknown;
 }
@@ -62,7 +62,14 @@ const unwrap = (property: string) => (error: unknown) => {
 /** @internal The application's type parsers must not see our results. With the option `binary`, text is a Buffer. */
 export const TEXT_RESULTS = { getTypeParser: () => String };
 
-function pg(client: Pick<ClientBase, 'query'> & { getTransactionStatus?(): string | null; release?: unknown }): Driver {
+interface Pg extends Pick<ClientBase, 'query'> {
+  getTransactionStatus?(): string | null;
+  /** No statement is under way that could change that status. */
+  readyForQuery?: boolean;
+  release?: unknown;
+}
+
+function pg(client: Pg): Driver {
   const isClient = 'connectionParameters' in client;
   return {
     // pg-native sends a simple query only if there is no array at all.
@@ -71,7 +78,7 @@ function pg(client: Pick<ClientBase, 'query'> & { getTransactionStatus?(): strin
     }),
     style: 'typed',
     kind: 'idleCount' in client ? 'pool' : isClient ? 'session' : undefined,
-    hasCommitted: () => client.getTransactionStatus?.() === 'I',
+    mayAutocommit: !client.readyForQuery || client.getTransactionStatus?.() !== 'T',
     checkout: isClient && client.release,
   };
 }
@@ -119,7 +126,7 @@ function knex(client: { raw: Run; isTransaction?: boolean; isCompleted?(): boole
 function postgresJs(sql: { unsafe: Run }): Driver {
   const executeSql: Run = (text, values) => sql.unsafe(text, values);
   if (has(sql, 'savepoint')) return { executeSql, isTransaction: true };
-  return { executeSql, kind: has(sql, 'release') ? 'session' : 'pool' };
+  return { executeSql, kind: has(sql, 'release') ? 'session' : 'pool', mayAutocommit: true };
 }
 
 function drizzle(db: { execute(query: object): Rows; session?: { client?: unknown } }): Driver {
@@ -181,7 +188,8 @@ function sequelize(instance: Sequelize, transaction = instance.constructor._cls?
 }
 
 function custom(adapter: Adapter): Driver {
-  return { executeSql: (text, values) => adapter.executeSql(text, values), isTransaction: adapter.isTransaction };
+  const { isTransaction } = adapter;
+  return { executeSql: (text, values) => adapter.executeSql(text, values), isTransaction, mayAutocommit: true };
 }
 
 /** @internal It holds for one call, since the transaction may come from the caller's asynchronous context. */

@@ -1,5 +1,6 @@
 import type { StepInfo } from '../flow-types';
 import { typeField } from '../job-type';
+import { parse } from '../json';
 import { progressIn } from '../progress';
 import type { JobInfo, MessageHeaders } from '../types';
 import { sql } from './statement';
@@ -15,7 +16,7 @@ const TIMES = ['createdAt', 'runAt', 'startedAt', 'finishedAt', 'expiresAt'] as 
 
 export function toJobInfo(text: string): JobInfo {
   const { payload, headers, ...job } =
-    JSON.parse(text) as Omit<JobInfo, 'headers'> & { payload: string | null; headers: MessageHeaders | null };
+    parse(text) as Omit<JobInfo, 'headers'> & { payload: string | null; headers: MessageHeaders | null };
   if (payload !== null) job.message = Buffer.from(payload, 'base64');
   for (const name of TIMES) job[name] &&= new Date(job[name]);
   return { ...job, ...typeField(headers), headers: headers ?? {}, progress: progressIn(headers) };
@@ -27,7 +28,7 @@ export const STEP = sql`json_build_object('step', step, 'kind', kind, 'state', s
   'finishedAt', finished_at, 'waitUntil', wait_until, 'resumeAfter', resume_after)::text`;
 
 export function toStepInfo(text: string): StepInfo {
-  const step = JSON.parse(text) as StepInfo;
+  const step = parse(text) as StepInfo;
   for (const name of ['createdAt', 'finishedAt', 'waitUntil'] as const) step[name] &&= new Date(step[name]);
   return step;
 }

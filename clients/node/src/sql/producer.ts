@@ -2,8 +2,9 @@ import { checked, kindOf, textOf, warnOnce } from '../checks';
 import { interval } from '../duration';
 import { toJson, type Encoded } from '../encoding';
 import { QueenError } from '../errors';
-import type { ChildJob, ListStepsOptions, OnFailure, SignalResult, StepInfo } from '../flow-types';
+import type { ChildJob, ListStepsOptions, OnFailure, SignalOptions, SignalResult, StepInfo } from '../flow-types';
 import { typedHeaders } from '../job-type';
+import { ExactNumber } from '../json';
 import { withTrace } from '../tracing';
 import type {
   CancelResult, CronOptions, EnqueueOptions, JobInfo, MessageHeaders, PushManyOptions, PushOptions, QueueKind,
@@ -46,7 +47,7 @@ function timeOf(deliverAt: Partial<Date> | null | undefined): string | undefined
 
 /** A key as a field of JSON, where the server takes only a string. As a parameter, a number works, too. */
 export function keyField(key: unknown): unknown {
-  if (typeof key === 'string') return key;
+  if (typeof key === 'string' || key instanceof ExactNumber) return String(key);
   return key === undefined || key === null || 'toJSON' in Object(key) ? key : textOf(key);
 }
 
@@ -84,6 +85,7 @@ function jobJson({ json, base64 }: Encoded, options: Partial<ChildJob>): string 
     ttl: interval(options.ttl),
     key: keyField(options.key),
     dedup_key: keyField(options.dedupKey),
+    dedup_window: interval(options.dedupWindow),
     on_duplicate: onDuplicateOf(options),
     max_attempts: countField(options.maxAttempts),
     headers: withTrace(typedHeaders(options)) ?? null,
@@ -98,7 +100,7 @@ function jobsJson(messages: Encoded[], options: Partial<ChildJob>[]): string {
 export const SHARED_JOB_OPTIONS = [
   'priority', 'delay', 'deliverAt', 'ttl', 'key', 'onDuplicate', 'maxAttempts', 'headers', 'type',
 ];
-export const JOB_OPTIONS = [...SHARED_JOB_OPTIONS, 'dedupKey'];
+export const JOB_OPTIONS = [...SHARED_JOB_OPTIONS, 'dedupKey', 'dedupWindow'];
 const FLOW_JOB_FIELDS = ['queue', 'message', 'name', 'needs', 'onFailure', ...JOB_OPTIONS];
 
 export function checkedFlow(jobs: unknown): ChildJob[] {
@@ -141,7 +143,10 @@ function partitionsOf(jobs: EnqueueOptions[]): string[] {
 
 const joined = (ids: Sql) => sql`SELECT array_to_string(${ids}, ',') AS value`;
 const first = (ids: Sql) => sql`SELECT (${ids})[1]::text AS value`;
-const keeping = (keep?: boolean) => (keep ? sql`, '{"keep": true}'::jsonb` : sql``);
+
+function signalOptions({ keep, missingOk }: SignalOptions): Sql {
+  return sql`${JSON.stringify({ keep: Boolean(keep), missing_ok: Boolean(missingOk) })}::jsonb`;
+}
 
 /** The statements that need the producer right. */
 export class ProducerCalls extends Calls {
@@ -156,6 +161,7 @@ export class ProducerCalls extends Calls {
       dedup_keys: ifAny([options.dedupKey], array),
       ...terms(options),
       max_attempts: cast(options.maxAttempts, 'integer'),
+      dedup_window: cast(interval(options.dedupWindow), 'interval'),
     });
     const select = messages.length === 1 ? first : joined;
     return this.send({
@@ -187,6 +193,10 @@ export class ProducerCalls extends Calls {
   }
 
   async push(queue: string, message: Encoded, options: PushOptions): Promise<string> {
+    if (interval(options.dedupWindow) !== undefined) {
+      if ((options.delay ?? options.deliverAt) !== undefined) throw new TypeError('a delayed push has no dedupWindow');
+      return (await this.pushMany(queue, [message], [options]))[0] as string;
+    }
     const routine = message.json === undefined ? sql`push_bytes` : sql`push`;
     const rest = named({
       ...content(message),
@@ -206,6 +216,8 @@ export class ProducerCalls extends Calls {
     const partitions = options.map((own) => own.partition);
     const headers = options.map((own) => headersJson(withTrace(own.headers)));
     const keys = options.map((own) => own.dedupKey);
+    const [window, ...others] = new Set(options.map((own) => interval(own.dedupWindow)));
+    if (others.length) throw new TypeError('all messages of a call must have the same dedupWindow');
     return this.send({
       queue, kind: 'log', partitions: partitions.map((partition) => partition ?? DEFAULT_PARTITION),
       statement(schema, name, only) {
@@ -215,6 +227,7 @@ export class ProducerCalls extends Calls {
           partitions: ifAny(pick(partitions), array),
           headers: ifAny(pick(headers), jsonTexts),
           dedup_keys: ifAny(pick(keys), array),
+          dedup_window: cast(window, 'interval'),
         })})`);
       },
     });
@@ -245,15 +258,18 @@ export class ProducerCalls extends Calls {
       SELECT ${this.schema}.cancel_job(${queue}, ${id}::uuid, ${force}::boolean) AS value`) as CancelResult;
   }
 
-  async signalJob(queue: string, id: string, step: string, json: string | undefined, keep?: boolean) {
-    if (!MESSAGE_ID.test(textOf(id))) return 'absent';
+  async signalJob(queue: string, id: string, step: string, json: string | undefined, options: SignalOptions) {
+    if (!MESSAGE_ID.test(textOf(id))) {
+      if (options.missingOk) return 'absent';
+      throw new QueenError('the signal is for no job, since its id is none that enqueue returns', '42704');
+    }
     return await this.value(sql`SELECT ${this.schema}.signal_job(${queue}, ${id}::uuid, ${step},
-      ${json}::jsonb${keeping(keep)}) AS value`) as SignalResult;
+      ${json}::jsonb, ${signalOptions(options)}) AS value`) as SignalResult;
   }
 
-  async signalByKey(queue: string, key: string, step: string, json: string | undefined, keep?: boolean) {
+  async signalByKey(queue: string, key: string, step: string, json: string | undefined, options: SignalOptions) {
     return await this.value(sql`SELECT ${this.schema}.signal_by_key(${queue}, ${key}, ${step},
-      ${json}::jsonb${keeping(keep)}) AS value`) as SignalResult;
+      ${json}::jsonb, ${signalOptions(options)}) AS value`) as SignalResult;
   }
 
   async forgetFailure(queue: string, id: string, step: string): Promise<number> {

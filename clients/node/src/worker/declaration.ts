@@ -4,6 +4,7 @@ import { SECOND } from '../duration';
 import { encode, toJson } from '../encoding';
 import { messageOf, QueenError, translate } from '../errors';
 import { typedHeaders } from '../job-type';
+import { parse } from '../json';
 import { cronJobOptions, headersJson, keyField } from '../sql/producer';
 import type { Codec, CronOptions } from '../types';
 import { VERSION } from '../version';
@@ -12,8 +13,8 @@ import type { Declared, Problem, WorkerCalls } from './protocol';
 import type { Rule, Settings } from './settings';
 import type { Source } from './source';
 
-/** These headers tell the rules of `worker.cron` from all others, which a worker must not delete. */
-const OWNER = { declared_by: 'pg-queen' };
+/** These headers tell the application's rules from all others, which a worker must not delete. */
+const ownerOf = (application: string) => ({ declared_by: `pg-queen:${application}` });
 
 export function ruleOf(queue: string, name: string, cron: string, message: unknown, options: CronOptions): Rule {
   const { kind = 'work', timezone, misfire, partition, key } = options;
@@ -23,7 +24,7 @@ export function ruleOf(queue: string, name: string, cron: string, message: unkno
   headersJson(headers);
   // An option for jobs makes the rule's queue a work queue, if it is still missing.
   const forJobs = cronJobOptions(kind === 'work' ? { ...options, priority: options.priority ?? 'medium' } : options);
-  return JSON.parse(toJson({
+  return parse(toJson({
     queue, name, cron, timezone, misfire, partition: keyField(partition), key: keyField(key), headers, options: forJobs,
     ...payload === undefined ? { message } : { payload },
   }, 'the cron rule')) as Rule;
@@ -32,22 +33,21 @@ export function ruleOf(queue: string, name: string, cron: string, message: unkno
 export async function sealRule(codec: Codec, rule: Rule): Promise<Rule> {
   const { message, payload, ...rest } = rule;
   const { json } = await seal(codec, payload === undefined ? encode(message) : { base64: payload });
-  return json === undefined ? rule : { ...rest, message: JSON.parse(json) };
+  return json === undefined ? rule : { ...rest, message: parse(json) };
 }
 
-/** A rule on another application's queue gets no mark, or that application's workers would delete it. */
-export function withOwner(rules: Rule[], sources: Source[]): Rule[] {
+/** A rule on another program's queue gets no mark, or its workers would delete it if they had the same name. */
+export function withOwner(rules: Rule[], sources: Source[], application: string): Rule[] {
+  const owner = ownerOf(application);
   const own = new Set(sources.filter(({ group }) => group === undefined).map(({ queue }) => queue));
-  return rules.map((rule) => (own.has(rule.queue) ? { ...rule, headers: { ...rule.headers, ...OWNER } } : rule));
+  return rules.map((rule) => (own.has(rule.queue) ? { ...rule, headers: { ...rule.headers, ...owner } } : rule));
 }
 
 export function declarationOf(sources: Source[], rest: object = {}): string {
   return toJson({
     ...rest,
-    defaults: 'standard',
-    sources: sources.map(({ queue, group, start, retries, queueOptions }) => ({
+    sources: sources.map(({ queue, group, start, queueOptions }) => ({
       queue, group, start: group === undefined ? undefined : start,
-      defaults: retries === 'standard' ? undefined : retries,
       options: Object.keys(queueOptions).length ? queueOptions : undefined,
     })),
   }, 'the options');
@@ -115,7 +115,7 @@ export class Declaration {
   }
 
   private async call(calls: WorkerCalls): Promise<Declared> {
-    const { config, concurrency, sources, rules } = this.settings;
+    const { config, concurrency, sources, rules, application } = this.settings;
     const declaration = declarationOf(sources, {
       name: config.application_name || process.env.PGAPPNAME || config.fallback_application_name,
       host: hostname(),
@@ -123,7 +123,7 @@ export class Declaration {
       library: 'node',
       version: VERSION,
       slots: Math.min(concurrency, 2 ** 31 - 1),
-      cron: { headers: OWNER, rules },
+      cron: { headers: ownerOf(application as string), rules },
     });
     const uptime = Math.round(performance.now() - this.startedAt) / SECOND;
     this.isWanted = false;

@@ -1,8 +1,8 @@
 import { warnOnce } from '../checks';
 import { sendSealed } from '../codec';
 import { milliseconds, type Duration } from '../duration';
-import { resultToJson, toJson } from '../encoding';
-import { Interruption, messageOf, QueenError } from '../errors';
+import { resultToJson } from '../encoding';
+import { codeOf, Interruption, messageOf, Misplaced, QueenError } from '../errors';
 import type {
   ChildJob, ChildrenOptions, JobEnd, Stored, TransactionOf, TransactionOptions, TransactionSource, WaitOptions,
 } from '../flow-types';
@@ -183,16 +183,14 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
 
   /** Sets the result of a job in a batch. A handler of single jobs can return it instead. */
   setResult(result: unknown): void {
-    // A transaction tends to return a driver's result, and a job that others need would die without its own.
-    const convert = this.#hold.source.transaction || this.#hold.taken.is_needed ? resultToJson : toJson;
-    const json = result === undefined ? undefined : convert(result, 'the result');
+    const json = result === undefined ? undefined : resultToJson(result, 'the result');
     if (json && Buffer.byteLength(json) > MAX_RESULT_BYTES) throw new TypeError('the result is larger than 128 MB');
     this.result = json;
   }
 
   /**
-   * Completes the job in the handler's own transaction, so that the work takes effect exactly once. Throws if the job
-   * is no longer this worker's, and the transaction must then roll back.
+   * Completes the job in the handler's own transaction, so that the work takes effect exactly once. From then on, only
+   * that commit completes it. Throws if the job is no longer this worker's, and the transaction must then roll back.
    */
   async complete(transaction: Database, result?: unknown): Promise<void> {
     const hold = this.#hold;
@@ -204,7 +202,12 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
     const results = this.result === undefined ? [] : [{ json: this.result }];
     commits.completed = true;
     const isCompleted = await sendSealed(source.codec, results, begin,
-      (calls, [sealed]) => hold.completing(() => calls.complete(commits.receipt, sealed?.json)));
+      (calls, [sealed]) => hold.completing(() => calls.complete(commits.receipt, sealed?.json)),
+    ).catch((error: unknown) => {
+      // Each retry would repeat the work that it has done without a transaction.
+      if (error instanceof Misplaced) this.fail(error);
+      if (codeOf(error) !== 'QN001') throw error;
+    });
     if (isCompleted) return;
     hold.lose(new Interruption('lost'));
     throw new QueenError(`job ${this.id} was cancelled, is completed already, or its delivery has ended`, 'QN001');

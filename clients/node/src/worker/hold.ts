@@ -1,6 +1,9 @@
 import { decode } from '../encoding';
-import type { Interruption } from '../errors';
+import { QueenError, type Interruption } from '../errors';
+import { parse, stringify } from '../json';
 import { progressJson, type Progress } from '../progress';
+import { Postpone } from '../signals';
+import { ConsumerCalls } from '../sql/consumer';
 import type { Execute } from '../sql/database';
 import type { MessageHeaders } from '../types';
 import { Abort } from './abort';
@@ -45,7 +48,8 @@ abstract class AnyHold<Taken extends TakenJob | TakenLease> {
   refusals = 0;
   private ownCommits?: OwnCommits;
 
-  constructor(readonly source: Source, readonly taken: Taken) {}
+  /** `execute` runs the statements that must not hold up the heartbeats, such as those of steps. */
+  constructor(readonly source: Source, readonly taken: Taken, readonly execute: Execute) {}
 
   get commits(): OwnCommits {
     return this.ownCommits ??= new OwnCommits(this.taken);
@@ -98,9 +102,9 @@ export class JobHold extends AnyHold<TakenJob> {
   private sentProgress?: Progress;
   private progressTimer?: NodeJS.Timeout;
 
-  /** `execute` runs the statements of its steps. A test helper has no `pace`, and reports no progress or run time. */
-  constructor(source: Source, taken: TakenJob, readonly execute: Execute, private readonly pace?: Pace) {
-    super(source, taken);
+  /** A test helper has no `pace`, and reports no progress or run time. */
+  constructor(source: Source, taken: TakenJob, execute: Execute, private readonly pace?: Pace) {
+    super(source, taken, execute);
   }
 
   override start(): void {
@@ -184,11 +188,20 @@ export class LeaseHold extends AnyHold<TakenLease> {
     const { messages = [], headers = [] } = this.taken;
     const original = this.originals[index];
     try {
-      if (original === undefined) this.originals[index] = JSON.stringify([messages[index], headers[index]]);
-      else [messages[index], headers[index]] = JSON.parse(original) as [unknown, MessageHeaders | null];
+      if (original === undefined) this.originals[index] = stringify([messages[index], headers[index]]);
+      else [messages[index], headers[index]] = parse(original) as [unknown, MessageHeaders | null];
     } catch {
       // A message can be nested too deeply to be copied.
     }
+  }
+
+  /** Throws unless the handler's own acknowledgements have committed. */
+  async checkAcknowledged(): Promise<void> {
+    const { lease, server_run: run, offset } = this.taken;
+    const calls = new ConsumerCalls(this.execute);
+    const isRolledBack = await calls.isAckRolledBack(lease, run, offset + this.acknowledged - 1)
+      .catch(() => { throw new Postpone(0, 'the database has not said whether its acknowledgement has committed'); });
+    if (isRolledBack) throw new QueenError('its handler has acknowledged it in a transaction that did not commit');
   }
 
   /** Also completes the messages that are done, so that they do not wait for a slow one. */

@@ -23,7 +23,8 @@ export async function callInTransaction(source: Source, call: HandlerCall): Prom
       if (!delivery.isFinished) await delivery.finish(transaction, value);
     });
   } catch (error) {
-    if (error instanceof Misplaced) delivery.fail(error);
+    // A log's message waits for a repaired worker.
+    if (error instanceof Misplaced && source.group === undefined) delivery.fail(error);
     if (error !== ROLL_BACK) throw error;
   }
   return result;

@@ -212,9 +212,6 @@ export class Leases {
     if (error !== undefined) {
       const what = status === 'done' && result ? 'is completed without its result' : 'had its report refused';
       this.log.warn(`${nameOf(hold)} ${what}: ${error}`);
-    } else if (status === 'done' && outcome === 'complete' && hold.completedAt < Infinity && hold instanceof JobHold) {
-      this.log.warn(`${nameOf(hold)} is completed although the transaction of complete() has not committed; `
-        + 'await that transaction, and let its error end the handler');
     } else if (status === 'lost' && outcome === 'retry' && hold.maybeCompleted && !hold.abort.reason) {
       this.log.warn(`${nameOf(hold)} is not retried if its handler's own completion has committed before the error`);
     } else if (status === 'dead' && outcome === 'interrupt') {

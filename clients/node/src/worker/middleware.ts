@@ -1,10 +1,6 @@
-import { warnOnce } from '../checks';
 import type { HandlerCall, Middleware } from './options';
 
 type Handler = (call: HandlerCall) => unknown;
-
-/** These have called `next` before, so they skip a message on purpose. */
-const proven = new WeakSet<Middleware>();
 
 /** Calls the handler within the middleware, from the one at `index` on. */
 export function callThrough(chain: readonly Middleware[], handler: Handler, call: HandlerCall, index = 0): unknown {
@@ -13,9 +9,9 @@ export function callThrough(chain: readonly Middleware[], handler: Handler, call
 }
 
 async function around(outer: Middleware, call: HandlerCall, rest: () => unknown): Promise<unknown> {
-  const inner: { result?: Promise<unknown>; hasEnded?: boolean } = {};
+  const inner: { result?: Promise<unknown>; hasEnded?: boolean; isRefused?: boolean } = {};
   const next = async () => {
-    proven.add(outer);
+    if (inner.isRefused) return undefined;
     try {
       const value = await rest();
       inner.hasEnded = true;
@@ -31,9 +27,8 @@ async function around(outer: Middleware, call: HandlerCall, rest: () => unknown)
   if (inner.hasEnded || call.deliveries.every(({ verdict }) => verdict) || call.signal.aborted) return result;
   // Otherwise the job would be completed while its handler runs, and might still fail.
   if (inner.result) return inner.result;
-  if (result === undefined && !proven.has(outer)) {
-    warnOnce(`a middleware has not called next(), so a message of queue "${call.queue}" is completed unhandled; `
-      + 'if that is intended, return a value');
-  }
-  return result;
+  if (call.deliveries.every(({ verdict, isFinished }) => verdict ?? isFinished)) return result;
+  // A late call must not start the handler of an attempt that has failed.
+  inner.isRefused = true;
+  throw new TypeError('a middleware has returned without calling next(); to skip a message, return from its handler');
 }

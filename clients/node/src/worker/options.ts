@@ -51,6 +51,8 @@ export interface WorkerOptions {
    * left out, or makes a dead letter if other jobs need it.
    */
   codec?: Codec;
+  /** It deletes only the cron rules of workers with this name. The default is the package and its main file. */
+  application?: string;
   /** It has no effect. */
   defaults?: '1.4';
 }
@@ -69,7 +71,7 @@ export interface WorkOptions<T> {
   concurrency?: number;
   /** Interrupts a handler that takes longer, as a failed attempt. The default is the queue's `time_limit`. */
   timeout?: Duration;
-  /** Checks or converts each message first. If it throws, the message becomes a dead letter at once. */
+  /** Checks or converts each message first. If it throws, a job becomes a dead letter, and a partition waits. */
   parse?: (message: unknown) => T;
   /** Declared when the worker starts. */
   queueOptions?: QueueOptions;
@@ -80,7 +82,7 @@ export interface ConsumeOptions<T> extends WorkOptions<T> {
   group?: string;
   /** Where a new group starts. The default is `earliest`. */
   start?: 'earliest' | 'latest' | Date;
-  /** With `unlimited`, a partition waits at a failing message until that succeeds or is skipped. */
+  /** It has no effect: a partition waits at a failing message, unless its queue has `max_deliveries`. */
   retries?: 'standard' | 'unlimited';
 }
 
@@ -111,5 +113,5 @@ export interface HandlerCall {
   readonly signal: AbortSignal;
 }
 
-/** Wraps each call of a handler. It must call `next`, and return its result. */
+/** Wraps each call of a handler. It must call `next` and return its result, or the attempt fails. */
 export type Middleware = (call: HandlerCall, next: () => Promise<unknown>) => unknown;

@@ -1,6 +1,7 @@
 /** The server's calls for workers. docs/reference/writing-a-worker.md specifies them. */
 import { interval } from '../duration';
 import { escapeCharacters, translate } from '../errors';
+import { parse } from '../json';
 import { Calls, type Extension } from '../sql/calls';
 import { routed } from '../sql/cluster';
 import type { Execute } from '../sql/database';
@@ -191,7 +192,7 @@ export class WorkerCalls extends Calls {
   }
 
   private async result<T>(statement: Sql): Promise<T> {
-    return JSON.parse(await this.value(statement)) as T;
+    return parse(await this.value(statement)) as T;
   }
 }
 

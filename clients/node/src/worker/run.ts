@@ -133,9 +133,16 @@ export abstract class Run<H extends Hold = Hold> {
     const handler = source.transaction ? (own: HandlerCall) => callInTransaction(source, own) : source.handler;
     // The handler may change its array.
     const call = new Call(queue, group, deliveries.slice(), this.abort);
-    const work = () => inSpan(queue, deliveries, () => callThrough(this.context.middleware, handler, call));
+    const handle = () => inSpan(queue, deliveries, () => callThrough(this.context.middleware, handler, call));
+    const work = group === undefined || source.transaction ? handle : () => handle().then(this.checkAcks);
     return this.supervise(codec ? () => workerCodec.run(codec, work) : work);
   }
+
+  /** After `ack(tx)`, only that commit completes a message. For a job, the server sees to that. */
+  private readonly checkAcks = (value: unknown): unknown => {
+    const doubtful = (this.inHand as LeaseHold[]).filter((hold) => hold.acknowledged > hold.done);
+    return doubtful.length ? Promise.all(doubtful.map((hold) => hold.checkAcknowledged())).then(() => value) : value;
+  };
 
   /** Runs a handler or a codec, either of which may hang, within the time limit. */
   protected async supervise(work: () => Promise<unknown>): Promise<Ending> {
@@ -165,10 +172,15 @@ export abstract class Run<H extends Hold = Hold> {
     const inputs: (Input | undefined)[] = [];
     await this.supervise(() => Promise.all(stored.map(async (message, i) => {
       const input = await unseal(this.source.codec, message)
-        .then(asInput, (error: unknown) => ({ verdict: verdictOnThrow(error, 'fail') }));
+        .then(asInput, (error: unknown) => ({ verdict: this.verdictOnUnreadable(error) }));
       if (!abort.reason) inputs[i] = input;
     })));
     return stored.map((_, i) => inputs[i] ?? { verdict: verdictBeforeStart(abort.reason) });
+  }
+
+  /** A log's message waits for a worker that can read it, or its successors would overtake it. */
+  private verdictOnUnreadable(error: unknown): Verdict {
+    return verdictOnThrow(error, this.source.group === undefined ? 'fail' : 'retry');
   }
 
   /** Returns the message as the handler expects it, or the verdict on one that is not. */
@@ -182,7 +194,7 @@ export abstract class Run<H extends Hold = Hold> {
       const error = new TypeError('parse has returned a promise; check the message in the handler instead');
       return { verdict: verdictFor('retry', error) };
     } catch (error) {
-      return { verdict: verdictOnThrow(error, 'fail') };
+      return { verdict: this.verdictOnUnreadable(error) };
     }
   }
 }

@@ -4,6 +4,7 @@ import { isDate, isNativeError } from 'node:util/types';
 import { warnOnce } from '../checks';
 import { toJson } from '../encoding';
 import { describe } from '../errors';
+import { parse } from '../json';
 
 export interface SavedError {
   /** A line for people. */
@@ -25,7 +26,7 @@ const BUILT_IN = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URI
 function isPlain(value: unknown): boolean {
   try {
     const json = toJson(value, 'the field');
-    return json.length <= MAX_FIELD_LENGTH && isDeepStrictEqual(JSON.parse(json), value);
+    return json.length <= MAX_FIELD_LENGTH && isDeepStrictEqual(parse(json), value);
   } catch {
     return false;
   }

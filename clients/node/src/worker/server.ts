@@ -235,7 +235,8 @@ export class Server {
       const { steps, pace } = this;
       const holds = (result.deliveries ?? []).map((taken) => {
         const source = this.sourceOf(taken);
-        return 'id' in taken ? new JobHold(source, taken, steps.execute, pace) : new LeaseHold(source, taken);
+        if ('id' in taken) return new JobHold(source, taken, steps.execute, pace);
+        return new LeaseHold(source, taken, steps.execute);
       });
       this.leases.add(holds, sentAt);
       return { ...result, holds };

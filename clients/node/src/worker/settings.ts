@@ -17,6 +17,8 @@ export interface Rule {
 /** A worker's options and handlers, checked and with their defaults. */
 export interface Settings {
   config: ClientConfig;
+  /** Whose cron rules it declares. The default is filled in at the start. */
+  application?: string;
   cluster: boolean;
   concurrency: number;
   prefetch: number;

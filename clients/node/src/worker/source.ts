@@ -11,7 +11,6 @@ export interface Source {
   /** Undefined for a work queue. */
   readonly group?: string;
   readonly start: string;
-  readonly retries: string;
   /** Undefined for a handler of single messages. */
   readonly batchSize?: number;
   /** Undefined unless a batch may have several partitions. */

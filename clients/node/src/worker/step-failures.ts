@@ -1,6 +1,7 @@
 /** A step's failure is saved once the handler goes on after it, so that each replay takes the same path. */
 import { seal, unseal } from '../codec';
 import { messageOf, SavedFailure } from '../errors';
+import { stringify } from '../json';
 import type { Call } from './branches';
 import type { JobHold } from './hold';
 import { isWritten, type Journal } from './journal';
@@ -41,7 +42,7 @@ export class StepFailures {
     const failure = (this.counts.get(name) ?? 0) + 1;
     this.counts.set(name, failure);
     // The handler may change the error before it is saved.
-    this.unsaved.push({ name, failure, error, json: JSON.stringify(toSaved(error)) });
+    this.unsaved.push({ name, failure, error, json: stringify(toSaved(error)) as string });
   }
 
   /** No branch goes on until the failures so far are saved. */

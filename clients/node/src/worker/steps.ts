@@ -6,6 +6,7 @@ import { interval, milliseconds, type Duration } from '../duration';
 import { encode, resultToJson } from '../encoding';
 import { codeOf, ignore, Interruption, Misplaced, SavedFailure } from '../errors';
 import type { ChildJob, ChildrenOptions, JobEnd, TransactionOptions, WaitOptions } from '../flow-types';
+import { parse } from '../json';
 import { Waiting } from '../signals';
 import type { ConsumerCalls, Wait } from '../sql/consumer';
 import { isDatabase } from '../sql/drivers';
@@ -296,7 +297,7 @@ export class Steps {
       throw error;
     }
     this.noteProgress();
-    return state.json === undefined ? undefined : JSON.parse(state.json) as unknown;
+    return state.json === undefined ? undefined : parse(state.json);
   }
 
   private noteProgress(): void {

@@ -12,6 +12,7 @@ import { isDatabase } from '../sql/drivers';
 import { CRON_OPTIONS } from '../sql/producer';
 import { openerOf } from '../sql/transactions';
 import type { AnyQueues, CronOptions, QueueName } from '../types';
+import { defaultApplication } from './application';
 import { ruleOf, sealRule, withOwner } from './declaration';
 import type { Job, Message } from './delivery';
 import { Failures } from './failures';
@@ -117,12 +118,13 @@ export class Worker<Queues = AnyQueues> {
   private unrecorded = Promise.resolve(0);
 
   constructor(options: WorkerOptions = {}) {
-    checkOptions(options, [...SHARED_OPTIONS, 'logger', 'onError', 'codec', 'defaults']);
+    checkOptions(options, [...SHARED_OPTIONS, 'logger', 'onError', 'codec', 'application', 'defaults']);
     checkDefaults(options.defaults);
     if (options.onError) checkFunction(options.onError, 'onError');
     const log = safely(options.logger ?? { info: toStandardError, warn: toStandardError });
     this.settings = {
       config: configOf(options.connection),
+      application: options.application ? textOf(options.application) : undefined,
       cluster: flag(options.cluster ?? false, 'cluster'),
       concurrency: count(options.concurrency ?? 10, 'concurrency'),
       prefetch: count(options.prefetch ?? 0, 'prefetch', MAX_PREFETCH, 0),
@@ -186,7 +188,7 @@ export class Worker<Queues = AnyQueues> {
     return this.add(queue, handler, { ...options, group: group ?? 'default', batchSize });
   }
 
-  /** Adds a cron rule, which the database runs. Once it has left the code, a worker of its work queue deletes it. */
+  /** Adds a cron rule, which the database runs. Once it has left the code, this application's workers delete it. */
   cron<Name extends QueueName<Queues>>(
     queue: Name, name: string, schedule: string, message: Queues[Name], options: CronOptions = {},
   ): this {
@@ -295,6 +297,7 @@ export class Worker<Queues = AnyQueues> {
   settingsFor(options: RunOptions): Settings {
     checkOptions(options, [...SHARED_OPTIONS, 'queues', 'burst']);
     const { settings } = this;
+    const application = settings.application ?? defaultApplication();
     const { concurrency = settings.concurrency, stopTimeout = settings.stopTimeout, queues, burst } = options;
     if (queues && !Array.isArray(queues)) throw new TypeError(`queues must be an array, not ${kindOf(queues)}`);
     if (burst && typeof burst !== 'boolean') warnOnce(`burst is ${kindOf(burst)}, which counts as true`);
@@ -302,8 +305,8 @@ export class Worker<Queues = AnyQueues> {
     const unknown = queues?.find((queue) => !sources.some((source) => source.queue === queue));
     if (unknown !== undefined) throw new QueenError(`the worker has no handler for queue "${unknown}"`);
     return {
-      ...settings, sources, burst,
-      rules: withOwner(settings.rules, settings.sources),
+      ...settings, sources, burst, application,
+      rules: withOwner(settings.rules, settings.sources, application),
       config: options.connection === undefined ? settings.config : configOf(options.connection),
       cluster: flag(options.cluster ?? settings.cluster, 'cluster'),
       concurrency: count(concurrency, 'concurrency'),
@@ -359,7 +362,6 @@ export class Worker<Queues = AnyQueues> {
       group,
       codec,
       start: start instanceof Date ? start.toISOString() : start,
-      retries,
       batchSize: batchSize === undefined ? undefined : count(batchSize, 'batchSize', 10_000),
       maxPartitions: options.maxPartitions,
       concurrency: concurrency === undefined ? Infinity : count(concurrency, 'concurrency'),
