@@ -17,6 +17,7 @@ require "queen/codec"
 require "queen/configuration"
 require "queen/consumer"
 require "queen/database"
+require "queen/decimals"
 require "queen/dedup"
 require "queen/delivery"
 require "queen/envelope"
@@ -51,6 +52,11 @@ module Queen
   autoload :TestHelper, "queen/test_helper"
   autoload :Worker, "queen/worker"
 
+  PUSH = "SELECT queen.push($1, $2::jsonb, $3, $4::jsonb, $5, $6::interval, $7::timestamptz)::text"
+  PUSH_WITH_WINDOW = "SELECT (queen.push_many($1, ARRAY[$2], ARRAY[$3], ARRAY[$4], ARRAY[$5], " \
+                     "dedup_window => $6::interval))[1]::text"
+  private_constant :PUSH, :PUSH_WITH_WINDOW
+
   class << self
     def config
       Railtie.config.queen
@@ -58,22 +64,21 @@ module Queen
 
     # Enqueues plain JSON, for a worker that is not Active Job. Returns the job's id, or nil if it waits for a commit.
     # The message is stored by as_json, so a record with all its columns. The options are type, key, dedup_key,
-    # on_duplicate, ttl, max_attempts, headers, delay, deliver_at, and priority (:high, :medium or :low).
+    # dedup_window, on_duplicate, ttl, max_attempts, headers, delay, deliver_at, and priority (:high, :medium or :low).
     def enqueue(queue, message, **options)
       job = NewJob.build(queue, { message: Codec.plain(message) }, **options)
       NewJob.insert([job]) { |rows| rows.first.fetch("message_id") }
     end
 
     # Appends a message to a partition of a log queue. Returns the message's id, or nil if it waits for a commit.
-    def push(queue, message, partition: "Default", headers: nil, dedup_key: nil, delay: nil, deliver_at: nil)
+    def push(queue, message, partition: "Default", headers: nil, dedup_key: nil, dedup_window: nil, delay: nil,
+             deliver_at: nil)
       headers = Tracing.inject(Codec.plain(headers || {}))
       json = Codec.generate(Envelope.seal({ message: Codec.plain(message) }).fetch(:message))
-      values = [Codec.name(queue), json, Codec.name(partition),
-                (Codec.generate(headers) if headers.any?), dedup_key && Codec.name(dedup_key),
-                delay && Codec.interval(delay), deliver_at && Codec.timestamp(deliver_at)]
-      Transactions.sending("push") { |pool| Database.value(<<~SQL, *values, pool:) }
-        SELECT queen.push($1, $2::jsonb, $3, $4::jsonb, $5, $6::interval, $7::timestamptz)::text
-      SQL
+      values = [Codec.name(queue), json, Codec.name(partition), (Codec.generate(headers) if headers.any?),
+                dedup_key && Codec.name(dedup_key)]
+      call = push_call(values, dedup_window, delay, deliver_at)
+      Transactions.sending("push") { |pool| Database.value(*call, pool:) }
     end
 
     # Returns the columns of queen.job as a hash, or nil if the queue has no such job. Follows the retries of retry_on.
@@ -96,24 +101,25 @@ module Queen
       yield(flow).tap { flow.insert(duplicates) }
     end
 
-    # Ends the job's wait_for, now or when it gets there. Returns "signalled", "too_late", "finished" or "absent", or
-    # nil if it waits for a commit. With keep: true, a signal that comes too late is "kept" for the next wait.
+    # Ends the job's wait_for, now or when it gets there. Returns "signalled", "too_late" or "finished", or nil if it
+    # waits for a commit. With keep: true, a signal that comes too late is "kept" for the next wait. If there is no such
+    # job, it raises, or with missing_ok: true returns "absent".
     # The options are no keywords, since a value may be a hash without braces.
     def signal_job(queue, id, step, value = nil, options = nil)
       if options.nil? && value.is_a?(Hash) && value.key?(:keep)
         Notice.once "Queen.signal_job sends keep: as a part of the value. For the option, pass true or a hash in " \
                     "braces before it. Otherwise, pass keep: false after the braces"
       end
-      keep = options&.assert_valid_keys(:keep)&.dig(:keep)
-      signal("signal_job", [Codec.name(queue), Codec.id(id), Codec.name(step), Result.dump(value)], keep)
+      options = options.to_h.assert_valid_keys(:keep, :missing_ok)
+      signal("signal_job", [queue], [Codec.id(id), Codec.name(step), Result.dump(value)], **options)
     end
 
-    # The same for the job that holds the dedup_key, as that is stored.
-    def signal_by_key(queue, dedup_key, step, value = nil, keep: false, **fields)
+    # The same for the job that holds the dedup_key, as that is stored. Of a list of queues, it tries each in turn.
+    def signal_by_key(queue, dedup_key, step, value = nil, keep: false, missing_ok: false, **fields)
       raise ArgumentError, "unknown keyword: #{fields.keys.first.inspect}" unless value.nil? || fields.empty?
 
-      names = [queue, dedup_key, step].map { Codec.name(_1) }
-      signal("signal_by_key", [*names, Result.dump(fields.presence || value)], keep)
+      values = [Codec.name(dedup_key), Codec.name(step), Result.dump(fields.presence || value)]
+      signal("signal_by_key", Array.wrap(queue).presence || [nil], values, keep:, missing_ok:)
     end
 
     # Lets a dead job try a step again whose error it has caught. Returns how many saved failures are deleted.
@@ -148,10 +154,25 @@ module Queen
 
     private
 
-    def signal(function, values, keep)
-      options = Codec.generate({ keep: true }) if keep
+    def push_call(values, window, delay, time)
+      return [PUSH, *values, delay && Codec.interval(delay), time && Codec.timestamp(time)] unless window
+      raise ArgumentError, "a delayed push has no dedup_window" if delay || time
+
+      [PUSH_WITH_WINDOW, *values, Codec.interval(window)]
+    end
+
+    def signal(function, queues, values, keep: false, missing_ok: false)
+      names = queues.map { Codec.name(_1) }
       Transactions.sending(function) do |pool|
-        Database.value("SELECT queen.#{function}($1, $2, $3, $4::jsonb, $5::jsonb)", *values, options, pool:)
+        names.each_with_index.reduce("absent") do |best, (name, index)|
+          may_miss = missing_ok || best == "finished" || index < names.size - 1
+          options = Codec.generate({ keep: keep ? true : false, missing_ok: may_miss ? true : false })
+          answer = Database.value("SELECT queen.#{function}($1, $2, $3, $4::jsonb, $5::jsonb)",
+                                  name, *values, options, pool:)
+          break answer unless %w[absent finished].include?(answer)
+
+          answer == "absent" ? best : answer
+        end
       end
     end
   end

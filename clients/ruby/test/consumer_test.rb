@@ -19,6 +19,19 @@ class ConsumerTest < QueenTest
                  all_seen.group_by(&:first).transform_values { |pairs| pairs.map(&:last) })
   end
 
+  test "after complete!, only that commit completes a message" do
+    script(ScriptConsumer) do |text|
+      Note.transaction do
+        Note.create!(text:)
+        queen.complete!
+        raise ActiveRecord::Rollback if text == "b" && queen.attempt == 1
+      end
+    end
+    %w[a b c].each { |text| Queen.push("orders", text) }
+    work_off(["orders"])
+    assert_equal %w[a b c], notes
+  end
+
   test "Fail makes a dead letter, and the partition goes on" do
     script(ScriptConsumer) { |text| text == "bad" ? raise(Queen::Fail, "hopeless") : Note.create!(text:) }
     %w[a bad b].each { |text| Queen.push("orders", text) }

@@ -3,6 +3,32 @@
 require "test_helper"
 
 class EnqueueTest < QueenTest
+  test "a dedup_window outlasts its job and its retry, and holds in a log that has none" do
+    configure("orders", "log", dedup_window: 0)
+    script { executions < 2 ? retry_job : Note.create!(text: "ran") }
+    2.times do
+      ScriptJob.set(dedup_key: "k", dedup_window: 1.day).perform_later
+      Queen.push("orders", 1, dedup_key: "k", dedup_window: 1.day)
+      work_off
+    end
+    assert_equal [["ran"], 1], [notes, value("SELECT count(*) FROM queen.list_messages('orders')")]
+  end
+
+  test "nil never means all" do
+    id = NoteJob.perform_later("kept").provider_job_id
+    assert_raises(ArgumentError) { Queen.cancel_job("default", nil) }
+    assert_raises(Queen::EncodeError) { Queen.cancel_job(nil, id) }
+    assert_raises(Queen::EncodeError) { Queen.forget_failure("default", id, nil) }
+    assert_raises(Queen::EncodeError) { Queen.signal_by_key(nil, "key", :go) }
+  end
+
+  test "a list is complete" do
+    first = Queen.enqueue_flow do |flow|
+      flow.add_message("plain", 0).tap { |needs| 1001.times { flow.add_message("plain", _1, needs: [needs]) } }
+    end
+    assert_equal 1001, Queen.list_steps("plain", first.provider_job_id).size
+  end
+
   class InvoiceJob < ActiveJob::Base
     queen_options key: ->(account, **) { "account-#{account}" }, dedup_key: ->(_, month:) { month }, max_attempts: 3
 

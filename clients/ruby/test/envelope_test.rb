@@ -55,6 +55,8 @@ class EnvelopeTest < QueenTest
   end
 
   test "what cannot be decoded is a dead letter at once, harms no other, and runs once the codec is there" do
+    configure("orders", "log", max_deliveries: 1, encrypted: false)
+    configure("default", encrypted: false)
     bad = [{ json: "?" }, { json: "" }, { json: base64("secret") }, { json: base64("\"\xFF\"") },
            { json: base64("1"), queen_codec: "other" }].map { |fields| { queen_codec: "mirror", **fields } }
     Queen.push("orders", nil)
@@ -74,6 +76,7 @@ class EnvelopeTest < QueenTest
   end
 
   test "a codec can ask to wait for its key, and can leave messages plain" do
+    configure("default", encrypted: false)
     NoteJob.perform_later("encoded")
     @codec.define_singleton_method(:encode) { |_| nil }
     @codec.define_singleton_method(:decode) { |_| raise Queen::Postpone.new(delay: 1.hour) }

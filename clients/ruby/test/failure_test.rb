@@ -304,14 +304,17 @@ class FailureTest < QueenTest
   end
 
   if ActiveJob::Base.respond_to?(:enqueue_after_transaction_commit)
-    test "the worker warns if jobs wait for the commit, and still retries them" do
-      usual = ActiveJob::Base.enqueue_after_transaction_commit
-      ActiveJob::Base.enqueue_after_transaction_commit = Rails::VERSION::MAJOR < 8 ? :always : true
+    test "the application's wait for the commit leaves queen's jobs in their transaction, unless their class asks" do
+      usual = ActiveJob::Base.method(:enqueue_after_transaction_commit).super_method.call
+      always = Rails::VERSION::MAJOR < 8 ? :always : true
+      late = Class.new(NoteJob) { self.enqueue_after_transaction_commit = always }
+      assert_equal always, late.enqueue_after_transaction_commit
+      ActiveJob::Base.enqueue_after_transaction_commit = always
       script { executions < 2 ? raise(ScriptJob::Flaky) : Note.create!(text: queen.headers["retry_of"]) }
-      id = ScriptJob.perform_later.provider_job_id
+      id = Note.transaction { ScriptJob.perform_later.provider_job_id }
       work_off
       assert_equal [id], notes
-      assert_match "enqueue_after_transaction_commit = false", @log.string
+      assert_equal always, Class.new(NoteJob) { self.queue_adapter = :inline }.enqueue_after_transaction_commit
     ensure
       ActiveJob::Base.enqueue_after_transaction_commit = usual
     end

@@ -45,6 +45,17 @@ class RecurringTest < QueenTest
     SQL
   end
 
+  test "a worker deletes only the rules of its application, and adopts those of 1.4" do
+    configure("default")
+    sql("SELECT FROM queen.declare_cron('default', 'rails:old', '@yearly', '1', headers => '{\"recurring\": true}')")
+    left = [["mail", :digest], [nil, :old], [nil, :report]].map do |application, name|
+      Queen.config.merge!(application:, recurring: { name => { class: "NoteJob", cron: "@yearly", args: "x" } })
+      work_off
+      sql("SELECT substr(timer_key, 7) FROM queen.list_cron_rules('default') ORDER BY 1").flatten
+    end
+    assert_equal [%w[digest old], %w[digest old], %w[digest report]], left
+  end
+
   test "a worker of the previous release leaves a new rule alone" do
     Queen.config.discovery_interval = 0.05
     Queen.config.recurring = {}

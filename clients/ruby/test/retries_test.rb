@@ -5,41 +5,35 @@ require "minitest/mock"
 
 # Consumers that wait at a failing message, and retries that share a call.
 class RetriesTest < QueenTest
-  # One more than the standard retries allow.
   ATTEMPTS = 1001
 
   setup { configure("orders", "log", lease_time: "1 hour") }
   teardown { consume_with }
 
-  test "with unlimited retries, a partition outwaits the standard ones" do
-    consume_with(retries: :unlimited)
+  test "a partition waits at a failing message" do
     assert_waits
   end
 
-  test "so it does with the queue's option" do
-    Queen.config.queue_options = { orders: { max_deliveries: :unlimited } }
-    assert_waits
+  test "so it does at one that cannot be decoded" do
+    configure("orders", "log", retry_delay: "1 hour")
+    Queen.push("orders", { queen_codec: "missing", json: "" })
+    work_off(["orders"])
+    assert_equal [1, []], [value("SELECT sum(lag)::int FROM queen.lag('orders', 'billing')"),
+                           sql("SELECT FROM queen.search_dead('orders')")]
   end
 
-  test "only a consumer that asks declares unlimited retries" do
+  test "a worker declares no retries" do
     declared = [{}, { retries: :standard }, { retries: "unlimited", batch_size: 5 }].map do |options|
       consume_with(**options)
-      with_declaration(->(declaration) { @seen << declaration[:sources].first }) { work_off(["orders"]) }
-      all_seen.first.slice(:defaults)
+      with_declaration(->(declaration) { @seen << declaration }) { work_off(["orders"]) }
+      all_seen.first.to_json.include?("defaults")
     end
-    assert_equal [{}, {}, { defaults: :unlimited }], declared
+    assert_equal [false] * 3, declared
   end
 
   test "other retries are refused" do
     assert_match "retries must be :standard or :unlimited, not :forever",
                  assert_raises(ArgumentError) { consume_with(retries: :forever) }.message
-  end
-
-  test "a queue's limit that prevails is logged" do
-    configure("orders", "log", max_deliveries: 3)
-    consume_with(retries: :unlimited)
-    work_off(["orders"])
-    assert_match "gives up on a message after 3 deliveries", @log.string
   end
 
   test "of retries that share a batch, only the culprit uses an attempt" do

@@ -132,13 +132,12 @@ class StepTest < QueenTest
     seen = @seen
     enqueue do
       seen << values.each_with_index.map { |value, index| queen.step(index) { value } }
-      seen << queen.step(:other) { { point: Struct.new(:x).new(1) } }
       queen.sleep_for(:nap, 1.hour)
     end
     replay(2)
     runs = all_seen
-    assert_equal [values, { point: { "x" => 1 } }] * 2, runs
-    assert_equal [values.map(&:class)] * 2, runs.values_at(0, 2).map { _1.map(&:class) }
+    assert_equal [values] * 2, runs
+    assert_equal [values.map(&:class)] * 2, runs.map { _1.map(&:class) }
   end
 
   test "a deleted record keeps its class and id" do
@@ -251,7 +250,7 @@ class StepTest < QueenTest
     replay(2)
     assert_equal %w[signalled too_late kept], [signal(:approval, by: "ada"), signal(:approval, 2),
                                                signal(:approval, nil, keep: true)]
-    assert_equal %w[kept absent], %w[order-17 other].map { ScriptJob.signal_by_key(_1, :approval, 4, keep: true) }
+    assert_equal "kept", ScriptJob.signal_by_key("order-17", :approval, 4, keep: true)
     assert_equal "signalled", Queen.signal_by_key("default", "ScriptJob:order-17", :end)
     perform_queen_jobs
     assert_equal [[nil, { "by" => "ada" }, true, 4]], all_seen
@@ -269,16 +268,32 @@ class StepTest < QueenTest
     enqueue(RoutedJob, dedup_key: "order-17") { Note.create!(text: queen.wait_for(:paid)) }
     replay
     assert_match "needs queue:", assert_raises(ArgumentError) { RoutedJob.signal_by_key("order-17", :paid) }.message
-    answers = [:default, %i[default payments], %i[payments default]].map do |queue|
+    answers = [%i[default payments], %i[payments default]].map do |queue|
       RoutedJob.signal_by_key("order-17", :paid, "card", queue:)
     end
-    assert_equal [%w[absent signalled too_late], [], ["card"]], [answers, replay, notes]
+    assert_equal [%w[signalled too_late], [], ["card"]], [answers, replay, notes]
   end
 
-  test "a step that stores an object's instance variables is named once" do
+  test "a signal for no job raises, unless it may miss" do
+    %w[default payments].each { configure(_1) }
+    [->(**options) { Queen.signal_job("default", "01a22986-7a10-7c42-8f6e-a3d9e1c24715", :go, 1, options) },
+     ->(**options) { ScriptJob.signal_by_key("nobody", :go, **options) },
+     ->(**options) { ScriptJob.signal_by_key("nobody", :go, queue: %i[default payments], **options) }].each do |miss|
+      assert_equal "42704", Queen::Database.sqlstate(assert_raises(ActiveRecord::StatementInvalid) { miss.call }.cause)
+      assert_equal "absent", miss.call(missing_ok: true)
+    end
+  end
+
+  test "of a step's result, only what Active Job serializes is stored, and only a job that uses the rest dies" do
     client = Object.new.tap { _1.instance_variable_set(:@api_key, "secret") }
-    enqueue { [Struct.new(:x).new(1), client, client].each_with_index { |value, n| queen.step(n) { value } } }
-    assert_equal [[], [%w[1 Object]]], [replay, @log.string.scan(/step "(\d)" stores the contents of a (\w+)/)]
+    [client, Struct.new(:api_key).new("secret")].each do |object|
+      enqueue(StubbornJob) { "the key is #{queen.step(:a) { [1, object] }.last}" }
+      assert_match "Active Job cannot serialize it", replay.first.message
+      assert_equal "dead", state
+      assert_no_match "secret", Queen.list_steps("default", @id).to_json
+      enqueue(keep_result: true) { queen.step(:a) { object } }
+      assert_equal [[], nil], [replay, state]
+    end
   end
 
   test "a signal wakes a job that waits under its former name" do
@@ -539,7 +554,6 @@ class ForeignStepTest < QueenTest
   end
 
   setup do
-    Queen.config.other_transactions = :follow
     Foreign.establish_connection(Note.connection_db_config.configuration_hash.merge(database: "postgres"))
     configure("mail")
   end
@@ -587,6 +601,28 @@ class ForeignStepTest < QueenTest
     perform_queen_jobs(queue: "default")
     pushed = sql("SELECT message::text FROM queen.list_messages('orders') ORDER BY msg_offset").flatten
     assert_equal [["first"], %w[1 2]], [sent, pushed]
+  end
+
+  test "with a separate broker, a step's jobs exist at once, unless it has written to that database" do
+    seen = @seen
+    others_see = -> { Thread.new { Queen::Database.value("SELECT count(*) FROM queen.list_jobs('mail')") }.value }
+    mail = ->(text) { NoteJob.set(queue: "mail").perform_later(text) }
+    Foreign.establish_connection(Note.connection_db_config.configuration_hash)
+    Queen.config.connection_class = Foreign.name
+    enqueue do
+      queen.step(:pay) do
+        mail["audit"]
+        Note.transaction { mail["receipt"] }
+        Foreign.connection.execute("INSERT INTO notes DEFAULT VALUES")
+        mail["about that note"]
+        seen << others_see.call
+        raise Queen::Fail
+      end
+    end
+    connected_with(database: "postgres") do
+      assert_raises(Queen::Fail) { perform_queen_jobs(queue: "default") }
+    end
+    assert_equal [[2], %w[audit receipt]], [all_seen, sent]
   end
 
   test "a step that cannot cover the models' writes says so once" do

@@ -26,31 +26,31 @@ class TransactionTest < QueenTest
 
   teardown { [Twin, Foreign].each(&:remove_connection) }
 
-  test "by default, calls in another database's transaction take effect at once, with one warning" do
-    configure("orders", "log")
-    assert_difference(-> { sent }, 6) { rolled_back(Foreign) { assert send_all } }
-    assert_equal([true], @log.string.lines.map { _1.include?("other_transactions = :follow") })
-    id = Foreign.transaction { NoteJob.perform_later("x").provider_job_id }
+  test "a cancellation in another database's transaction takes effect at once, with a warning" do
+    id = NoteJob.perform_later("x").provider_job_id
     rolled_back(Foreign) { Queen.cancel_job("default", id) }
     assert_nil Queen.get_job("default", id)
+    assert_match "may outlast a rollback", @log.string
   end
 
-  test "by default, any pool of queen's database is joined, also beside another database's transaction" do
+  test "any pool of queen's database counts, also beside another database's transaction" do
     configure("orders", "log")
     [Note, Twin].each do |model|
-      Foreign.transaction { rolled_back(model) { assert send_all } }
-      rolled_back(model) { Foreign.transaction { assert send_all } }
+      Foreign.transaction { rolled_back(model) { send_all } }
+      rolled_back(model) { Foreign.transaction { send_all } }
     end
     [Note, Twin].permutation { |outer, inner| rolled_back(outer) { inner.transaction { send_all } } }
     assert_equal 0, sent
   end
 
-  test "by default, complete! in another database's transaction commits at once, with a warning" do
-    script { Foreign.transaction { queen.complete! || raise(IOError) } }
-    ScriptJob.perform_later
+  test "after complete!, only that commit completes the job, unless the job is discarded" do
+    script do |how|
+      Note.transaction { queen.complete! || raise(how == "discarded" ? ScriptJob::Obsolete : ActiveRecord::Rollback) }
+    end
+    ["rolled back", "discarded"].each { ScriptJob.perform_later(_1) }
     work_off
-    assert_empty jobs
-    assert_match(/complete! does not commit .*idempotency_key/, @log.string)
+    assert_equal [["rolled back"], ["retrying"]], [arguments, jobs.pluck("state")]
+    assert_match "did not commit", jobs.first["last_error"]
   end
 
   test "a read-only pool's transaction has no data to wait for" do
@@ -59,8 +59,7 @@ class TransactionTest < QueenTest
     assert_equal [["x"], ""], [arguments, @log.string]
   end
 
-  test "with :follow, every way of sending commits and rolls back with a transaction of any pool" do
-    Queen.config.other_transactions = :follow
+  test "every way of sending commits and rolls back with a transaction of any pool" do
     configure("orders", "log")
     [Twin, Foreign].each do |model|
       assert_no_difference(-> { sent }) { rolled_back(model) { send_all } }
@@ -83,7 +82,6 @@ class TransactionTest < QueenTest
   end
 
   test "with several transactions, a job exists only when all have committed" do
-    Queen.config.other_transactions = :follow
     [Note, Twin, Foreign].permutation(2) do |outer, inner|
       rolled_back(outer) { inner.transaction { NoteJob.perform_later("outer") } }
       job = outer.transaction do
@@ -99,7 +97,6 @@ class TransactionTest < QueenTest
   end
 
   test "a shard's transaction counts, also from a replica's role, and a replica's does not" do
-    Queen.config.other_transactions = :follow
     handler = ActiveRecord::Base.connection_handler
     handler.establish_connection(SETTINGS.merge(database: "postgres"), shard: :two)
     Foreign.establish_connection(SETTINGS.merge(replica: true))
@@ -125,7 +122,6 @@ class TransactionTest < QueenTest
   end
 
   test "what has waited is sent as it was, before after_commit, and despite the errors of others" do
-    Queen.config.other_transactions = :follow
     Twin.establish_connection(SETTINGS.merge(variables: { "queen.tenant" => SecureRandom.uuid }))
     assert_raises(IOError) do
       Twin.transaction do
@@ -140,7 +136,6 @@ class TransactionTest < QueenTest
   end
 
   test "an outage of queen's database raises before the other one commits" do
-    Queen.config.other_transactions = :follow
     connected_with(database: "missing") do
       Foreign.transaction { assert_raises(ActiveRecord::ActiveRecordError) { NoteJob.perform_later("x") } }
     end
@@ -158,8 +153,7 @@ class TransactionTest < QueenTest
     assert_equal ["joined", "at once"], arguments
   end
 
-  test "complete! rolls back with a second pool, and with :follow refuses another database" do
-    Queen.config.other_transactions = :follow
+  test "complete! rolls back with a second pool, and refuses another database" do
     script do |how|
       (how == "foreign" ? Foreign : Twin).transaction do
         queen.complete!

@@ -222,7 +222,9 @@ end
 class WebhookJob < ApplicationJob
   queen_options keep_result: true
 
-  def perform(event) = Queen.signal_job(*event.values_at("queue", "id", "name", "value"), keep: event["keep"])
+  def perform(event)
+    Queen.signal_job(*event.values_at("queue", "id", "name", "value"), keep: event["keep"], missing_ok: true)
+  end
 end
 
 class PlaceOrderJob < ApplicationJob
@@ -232,7 +234,7 @@ end
 class ApproveOrderJob < ApplicationJob
   queen_options keep_result: true
 
-  def perform(order) = ApprovalJob.signal_by_key(order, :approval, "ann")
+  def perform(order) = ApprovalJob.signal_by_key(order, :approval, "ann", missing_ok: true)
 end
 
 class PlaceFlowJob < ApplicationJob

@@ -39,20 +39,20 @@ module Queen
       def plain(value)
         raise EncodeError, "JSON has neither NaN nor Infinity: pass nil or a string" unless finite?(value)
 
-        json = value.as_json
+        json = Decimals.as_literals(value).as_json
         raise EncodeError, "PostgreSQL's JSON cannot hold the character NUL: encode the text as Base64" if nul?(json)
 
         json
       end
 
       def generate(value)
-        JSON.generate(value, max_nesting: false, allow_nan: true)
+        JSON.generate(Decimals.as_literals(value), max_nesting: false, allow_nan: true)
       rescue JSON::GeneratorError, EncodingError
         raise EncodeError, "a string is not valid UTF-8: pass binary data as Base64"
       end
 
       def parse(json)
-        JSON.parse(json, max_nesting: false, allow_nan: true)
+        JSON.parse(json, max_nesting: false, allow_nan: true, decimal_class: Decimals)
       end
 
       # The name of a queue, partition or key. A record is named by its global id.

@@ -3,9 +3,10 @@
 module Queen
   # The names, defaults and valid values of config.queen.
   module Configuration
-    DEFAULTS = { connection_class: "ActiveRecord::Base", other_transactions: :warn, medium_priorities: 0..0,
+    DEFAULTS = { connection_class: "ActiveRecord::Base", other_transactions: :follow, medium_priorities: 0..0,
                  dedup_scope: :class, duplicates: nil, codec: nil, queue_options: {}, recurring: nil,
-                 discovery_interval: 10, cancel_grace: 10 }.freeze
+                 application: nil, discovery_interval: 10, cancel_grace: 10 }.freeze
+    # :warn is another name for :follow.
     CHOICES = { other_transactions: %w[warn follow raise ignore], dedup_scope: %w[class queue],
                 duplicates: %w[job flow] }.freeze
     # To ignore one of these would change what the application's steps do, unnoticed.

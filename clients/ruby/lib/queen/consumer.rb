@@ -23,15 +23,14 @@ module Queen
       BatchLimits = Struct.new(:messages, :partitions)
       LARGEST_BATCH = 10_000
 
-      attr_reader :queue, :group, :time_limit, :batch_limits, :retries
+      attr_reader :queue, :group, :time_limit, :batch_limits
 
-      # With <tt>retries: :unlimited</tt>, a partition waits at a failing message until that succeeds or is skipped.
+      # +retries+ has no effect: a partition waits at a failing message, unless its queue has max_deliveries.
       def consumes(queue, group: "default", time_limit: nil, batch_size: nil, max_partitions: nil, retries: :standard)
         unless %w[standard unlimited].include?(retries.to_s)
           raise ArgumentError, "retries must be :standard or :unlimited, not #{retries.inspect[0, 80]}"
         end
 
-        @retries = retries.to_sym
         @batch_limits = batch_limits_of({ batch_size:, max_partitions: }.compact)
         @queue = Codec.name(queue)
         @group = Codec.name(group)

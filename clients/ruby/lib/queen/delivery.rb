@@ -128,6 +128,11 @@ module Queen
       end
     end
 
+    # After complete!, only that commit completes a log's message. For a job, the server sees to that.
+    def check_commit # :nodoc:
+      raise Error, "the consumer has called queen.complete! in a transaction that did not commit" if @uncommitted
+    end
+
     def in_step(name) # :nodoc:
       outer = current_step
       Thread.current[:queen_step] = name
@@ -201,8 +206,14 @@ module Queen
 
     def complete
       @steps&.finish
-      @completed = Transactions.completing { |pool| @lease.complete(self, pool) }
+      @completed = Transactions.completing { |pool| @lease.complete(self, pool).tap { watch_commit(pool) } }
       raise Lost, "message #{message_id} is no longer this worker's" unless @completed
+    end
+
+    def watch_commit(pool)
+      connection = pool.active_connection?
+      @uncommitted = offset && connection&.transaction_open?
+      AfterCommit.new([connection], partly_committed: false) { @uncommitted = false } if @uncommitted
     end
   end
 end

@@ -24,7 +24,7 @@ module Queen
   # Makes a dead letter at once.
   class Fail < Verdict; end
 
-  # The codec cannot read the message, which therefore becomes a dead letter.
+  # The codec cannot read the message. A job becomes a dead letter, while a log's partition waits.
   class DecodeError < Fail; end
 
   # Uses up an attempt, and makes the next one after the delay.

@@ -6,7 +6,8 @@ module Queen
     extend ActiveSupport::Concern
     include JobFailures
 
-    OPTIONS = %i[key dedup_key dedup_scope on_duplicate ttl max_attempts headers time_limit keep_result].freeze
+    OPTIONS = %i[key dedup_key dedup_scope dedup_window on_duplicate ttl max_attempts headers time_limit
+                 keep_result].freeze
     ACTIVE_JOB_OPTIONS = %i[wait wait_until queue priority error].freeze
 
     included do
@@ -38,11 +39,7 @@ module Queen
       # takes it, or a list of queues to try.
       def signal_by_key(dedup_key, step, value = nil, queue: nil, **options)
         key = Dedup.apply(self, { dedup_key:, **queen_defaults.slice(:dedup_scope) })[:dedup_key]
-        answers = queen_signal_queues(queue).map do |name|
-          answer = Queen.signal_by_key(name, key, step, value, **options)
-          [nil, "absent", "finished"].include?(answer) ? answer : (return answer)
-        end
-        answers.include?("finished") ? "finished" : answers.first
+        Queen.signal_by_key(queen_signal_queues(queue), key, step, value, **options)
       end
 
       # A queue that a block chooses is taken for the default one, which is itself a block.
@@ -52,7 +49,7 @@ module Queen
 
       private
 
-      # A guess would answer "absent" for a job that waits.
+      # A guess would miss a job that waits.
       def queen_signal_queues(given)
         return Array(given).map { queue_name_from_part(_1) } if given.present?
         return [queen_queue] if queue_name.is_a?(String)

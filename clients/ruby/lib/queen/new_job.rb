@@ -19,13 +19,14 @@ module Queen
 
     class << self
       def build(queue, content, priority: nil, delay: nil, deliver_at: nil, key: nil, dedup_key: nil,
-                on_duplicate: nil, ttl: nil, max_attempts: nil, headers: nil, type: nil)
+                dedup_window: nil, on_duplicate: nil, ttl: nil, max_attempts: nil, headers: nil, type: nil)
         options = {
           priority: Codec.choice(:priority, priority, PRIORITIES),
           delay: delay && Codec.interval(delay),
           deliver_at: deliver_at && Codec.timestamp(deliver_at),
           key: key && Codec.name(key),
           dedup_key: dedup_key && Codec.name(dedup_key),
+          dedup_window: dedup_window && Codec.interval(dedup_window),
           on_duplicate: Codec.choice(:on_duplicate, on_duplicate, ON_DUPLICATE),
           ttl: ttl && Codec.interval(ttl),
           max_attempts: max_attempts && Integer(max_attempts),

@@ -31,7 +31,7 @@ module Queen
         when Postpone
           new(:postpone, delivery, error, delay: bounded(error.delay) || 0, error: text_of(error), **kept)
         when Retry then new(:retry, delivery, error, delay: bounded(error.delay), **kept)
-        when DecodeError then new(:fail, delivery, error, error: text_of(error))
+        when DecodeError then of_unreadable(delivery, error)
         else new(error.is_a?(Fail) || delivery.retries_exhausted ? :fail : :retry, delivery, error)
         end
       end
@@ -47,6 +47,9 @@ module Queen
       end
 
       private
+
+      # A log's message waits for a worker that can read it, or its successors would overtake it.
+      def of_unreadable(delivery, error) = new(delivery.offset ? :retry : :fail, delivery, error, error: text_of(error))
 
       def of_retry(delivery, first, *others)
         error = first.error ? describe(first.error) : "the job has called retry_job"

@@ -4,7 +4,7 @@ module Queen
   # A transaction that queen opens around the application's code: a step's, or that of queen_exactly_once.
   #
   # The code may commit data through another pool meanwhile, and a retry would find that work done. So the sends that
-  # have waited for such a commit must outlast this transaction.
+  # have waited for such a commit must outlast this transaction. With a separate broker, all sends must.
   class OwnTransaction
     # The result matches a new connection's only if this transaction has no writes, and the default role and tenant.
     STATE = "SELECT pg_current_xact_id_if_assigned()::text, current_user, " \
@@ -13,8 +13,11 @@ module Queen
     @spare_pools = Concurrent::Map.new
 
     class << self
-      def run(pool, &block) = new(pool).run(&block)
+      def run(pool, apart: false, &block) = new(pool, apart).run(&block)
       def current = Thread.current[:queen_transaction]
+
+      # The pool for a send that could join this pool's transaction.
+      def for_send(pool) = current&.pool.equal?(pool) ? current.pool_for_send : pool
 
       # Writes a send that has waited for a commit, where the pool's transaction is the only one left, if any.
       def deliver(pool, write)
@@ -33,8 +36,9 @@ module Queen
 
     attr_reader :pool
 
-    def initialize(pool)
+    def initialize(pool, apart)
       @pool = pool
+      @apart = apart
       @outer = self.class.current
       @joined = []
     end
@@ -50,8 +54,13 @@ module Queen
       @state&.committed? ? @outer&.joined&.concat(@joined) : @joined.each { send_again(_1) }
     end
 
-    # A push writes nothing before the commit, and a later one must not overtake it.
-    def note_send = @sent = true
+    def pool_for_send
+      return self.class.spare(pool) if @apart && untouched?
+
+      # A push writes nothing before the commit, and a later one must not overtake it.
+      @sent = true
+      pool
+    end
 
     # On another connection, the send survives even a kill. But it may need this transaction's writes, or wait for
     # their locks for ever. Then it joins, and is repeated after a rollback.

@@ -44,6 +44,7 @@ module Queen
             delivery.limit_time(consumer.time_limit)
             model = consumer.queen_transaction
             model ? delivery.exactly_once(model) { yield consumer.new } : yield(consumer.new)
+            delivery.check_commit
           end
         end
       end

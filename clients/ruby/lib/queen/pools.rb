@@ -61,6 +61,12 @@ module Queen
         @relations[key] || examine(connection, function).tap { @relations[key] = _1 unless _1 == :read_only }
       end
 
+      # Whether the jobs are in another database than most of the data.
+      def separate_broker?
+        data = home(ActiveRecord::Base)
+        !data.equal?(home) && data.with_connection { relation(_1, "save_step") } == :foreign
+      end
+
       # Rails wraps each pool in a transaction that is not joinable, and has no method that returns the outermost one.
       def transactional_test?
         home.with_connection { _1.transaction_manager.instance_variable_get(:@stack).first&.joinable? == false }

@@ -25,11 +25,25 @@ module Queen
       end
     end
 
+    # Rails can wait for the commit before it enqueues, and load_defaults may turn that on. A crash would then lose the
+    # job. So the application's setting is only for other adapters, while a class can still ask for that wait.
+    module JoinTransaction
+      def enqueue_after_transaction_commit
+        own = super
+        return own unless own && queue_adapter.is_a?(ActiveJob::QueueAdapters::QueenAdapter)
+        return own if Configuration.choice(:other_transactions) == "ignore"
+
+        own == ActiveJob::Base.method(__method__).super_method.call ? false : own
+      end
+    end
+
     config.queen = ActiveSupport::OrderedOptions.new.merge!(Configuration::DEFAULTS.deep_dup)
     config.after_initialize { Configuration.check }
 
     ActiveSupport.on_load(:active_job) do
       include Queen::Job
+      singleton_class.prepend(JoinTransaction) if respond_to?(:enqueue_after_transaction_commit)
+      ActiveJob::Arguments.singleton_class.prepend(Decimals::Arguments)
       ActiveJob::Continuable.prepend(JobFailures::Resumption) if defined?(ActiveJob::Continuable)
     end
     ActiveSupport.on_load(:active_record_postgresqladapter) { prepend LeaveSchemasToExtension }

@@ -34,6 +34,7 @@ module Queen
 
       # Many blocks end by sending a job or a mail, whose JSON would have whole records and binary attachments.
       def brief(value)
+        return if value.is_a?(StepResult::Unsaved)
         return value.provider_job_id if value.is_a?(ActiveJob::Base)
 
         defined?(::Mail::Message) && value.is_a?(::Mail::Message) ? value.message_id : value

@@ -9,7 +9,7 @@ module Queen
     LOAD = "SELECT queen.load_steps($1::uuid, $2::uuid)::text AS loaded"
     CHILDREN = "SELECT message_id::text, duplicate " \
                "FROM queen.enqueue_children($1::uuid, $2::uuid, $3, $4::jsonb, $5::jsonb)"
-    ANY = "SELECT true FROM queen.list_steps($1, $2::uuid) LIMIT 1"
+    ANY = "SELECT true FROM queen.list_steps($1, $2::uuid, '{\"max_rows\": 1}')"
     # After these SQLSTATEs, a new connection may also find the new primary.
     OUTAGE = /\A(08|57P|25006)/
 

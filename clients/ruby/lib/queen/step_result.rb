@@ -7,20 +7,37 @@ module Queen
   # stored as plain JSON is read as it is.
   module StepResult
     TAG = "$queen"
-    KINDS = %w[decimal indifferent symbols pairs active_job].to_h { [_1.to_sym, "ruby/#{_1}"] }.freeze
+    KINDS = %w[decimal indifferent symbols pairs active_job unsaved].to_h { [_1.to_sym, "ruby/#{_1}"] }.freeze
+
+    # Stands for an object that was left out, with whatever secrets it had. Many blocks return one by accident, so only
+    # a job that uses it becomes a dead letter.
+    class Unsaved
+      attr_reader :class_name
+
+      def initialize(class_name) = @class_name = class_name
+      def respond_to_missing?(*) = false
+
+      def method_missing(*)
+        raise Fail, "a step has returned a #{class_name}, which is not stored, since Active Job cannot serialize it: " \
+                    "return plain values, such as its as_json"
+      end
+
+      %i[to_s as_json to_json try ==].each { |name| define_method(name) { |*| method_missing(name) } }
+    end
 
     class << self
-      # The block gives the substitute for an object that Active Job cannot serialize.
+      # The block may give the substitute for an object that Active Job cannot serialize.
       def pack(value, &other)
         case value
         when nil, true, false, Integer, Float, String then value
         when Array then value.map { pack(_1, &other) }
         when Hash then pack_hash(value, &other)
-        when BigDecimal then tag(:decimal, value.to_s("F")) # before Rails 7.1, Active Job makes a string of it
+        when BigDecimal then pack_decimal(value)
+        when Unsaved then tag(:unsaved, value.class_name)
         else tag(:active_job, ActiveJob::Arguments.serialize([value]).first)
         end
       rescue ActiveJob::SerializationError
-        pack(other.call(value))
+        other ? pack(other.call(value)) : tag(:unsaved, value.class.to_s)
       end
 
       def unpack(stored)
@@ -38,6 +55,9 @@ module Queen
       def tag(kind, value) = { TAG => KINDS.fetch(kind), "value" => value }
       def kind_of(hash) = (KINDS.key(hash[TAG]) if hash.size == 2 && hash.key?("value"))
 
+      # Before Rails 7.1, Active Job makes a string of it.
+      def pack_decimal(value) = Decimals.received?(value) ? value : tag(:decimal, value.to_s("F"))
+
       def pack_hash(hash, &other)
         return tag(:indifferent, pack(hash.to_hash, &other)) if hash.is_a?(ActiveSupport::HashWithIndifferentAccess)
         return hash.transform_values { pack(_1, &other) } if hash.keys.all?(String) && !kind_of(hash)
@@ -50,6 +70,7 @@ module Queen
         when :decimal then BigDecimal(value)
         when :indifferent then unpack(value).with_indifferent_access
         when :symbols then unpack(value).symbolize_keys
+        when :unsaved then Unsaved.new(value)
         when :pairs then unpack(value).to_h
         else deserialize(value)
         end

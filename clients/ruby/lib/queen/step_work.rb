@@ -3,9 +3,8 @@
 module Queen
   # Runs the blocks of one run's new steps, and saves their values.
   class StepWork
-    def initialize(delivery, job, calls, guard)
+    def initialize(delivery, calls, guard)
       @delivery = delivery
-      @job = job
       @calls = calls
       @guard = guard
       @advanced = false
@@ -28,7 +27,9 @@ module Queen
     def commit(name, pool, &work)
       written = nil
       Transactions.check_step(pool)
-      kept = OwnTransaction.run(pool) { written = [to_its_end(name) { save(name, pool, &work) }] }
+      kept = OwnTransaction.run(pool, apart: pool.equal?(Pools.home) && Pools.separate_broker?) do
+        written = [to_its_end(name) { save(name, pool, &work) }]
+      end
       # After ActiveRecord::Rollback the code goes on with nil, so later runs must too.
       kept ? kept.first : save(name, pool) { nil }
     rescue StandardError => e
@@ -60,18 +61,9 @@ module Queen
 
     # The block has run, so its step must be neither repeated nor taken for failed.
     def dump(name, value)
-      Result.dump_or_fail(value, "step #{name.inspect}") { |brief| StepResult.pack(brief) { substitute(name, _1) } }
+      Result.dump_or_fail(value, "step #{name.inspect}") { |brief| StepResult.pack(brief) }
     rescue Fail => e
       @guard.refuse e.message
-    end
-
-    # Many blocks return an object by accident. To refuse it would make a dead letter of work that has succeeded.
-    def substitute(name, object)
-      if object.class.instance_method(:as_json).owner == Object && object.instance_variables.any?
-        Notice.once "#{@job.class}: step #{name.inspect} stores the contents of a #{object.class}, with any secrets: " \
-                    "end the block with nil, or with the value that you need", "#{@job.class} stores #{object.class}"
-      end
-      StepResult.json(object)
     end
 
     # After return or break, Rails would commit the block's writes without the step.

@@ -25,7 +25,7 @@ module Queen
       @calls = StepCalls.new(delivery, delivery.lease)
       @guard = StepGuard.new(delivery, job)
       @failures = StepFailures.new(delivery, calls)
-      @work = StepWork.new(delivery, job, calls, @guard)
+      @work = StepWork.new(delivery, calls, @guard)
       @rounds = {}
       @troubles = {}
       @passed = 0

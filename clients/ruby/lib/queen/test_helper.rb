@@ -167,7 +167,6 @@ module Queen
 
     def queen_take(queue)
       protocol = Worker::Protocol.new(Database)
-      protocol.declare({ sources: [{ queue: }], defaults: "standard" })
       loop do
         result = protocol.take([[queue, nil]], 1, [])
         return result["deliveries"].first if result["deliveries"].any? || !result["more"]

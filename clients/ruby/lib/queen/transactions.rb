@@ -3,7 +3,6 @@
 module Queen
   # Ties a call to the application's open transactions, whichever pools they are in. Each method yields the pool to use.
   module Transactions
-    FOLLOW = "set config.queen.other_transactions = :follow to send it after that commit"
     REPEAT = "leave the call out, and make the work safe to repeat with queen.idempotency_key"
     INSIDE = "begin that transaction inside the step, and make its work safe to repeat"
     LATER = "make the call after the commit"
@@ -11,14 +10,11 @@ module Queen
     class << self
       # A send that no transaction can hold waits until one can, or all have committed. Then this returns nil.
       def sending(function, &write)
-        open = open_for(function) { |foreign| warn_of("a job or message", foreign, FOLLOW) }
+        open = open_for(function)
         pool = Pools.joining(open, function)
-        OwnTransaction.current&.note_send if pool
-        return yield pool if pool
+        return yield OwnTransaction.for_send(pool) if pool
+        raise TransactionError, obstacle("a job or message", open) if mode == "raise" && !test_only?(open, function)
 
-        unless mode == "follow" || test_only?(open, function)
-          refuse_or_warn "a job or message", open, "it is sent after the commit, and has no id until then"
-        end
         # An outage found now still rolls the data back.
         Database.query("SELECT 1")
         defer(open, function, write)
@@ -26,7 +22,7 @@ module Queen
 
       # To complete after the commit would not be exactly once.
       def completing(&write)
-        open = open_for("complete") { |foreign| warn_of("queen.complete!", foreign, REPEAT) }
+        open = open_for("complete")
         pool = Pools.joining(open, "complete")
         return yield pool if pool
         raise TransactionError, "#{obstacle('queen.complete!', open)}: #{REPEAT}" unless test_only?(open, "complete")
@@ -37,7 +33,7 @@ module Queen
 
       # A step that is saved apart from the transaction around it would outlast that one's rollback.
       def stepping
-        open = open_for("save_step") { |foreign| warn_of("queen.step", foreign, INSIDE) }
+        open = open_for("save_step")
         pool = Pools.joining(open, "save_step") || (Pools.home if test_only?(open, "save_step"))
         pool ? yield(pool) : raise(TransactionError, "#{obstacle('queen.step', open)}: #{INSIDE}")
       end
@@ -68,11 +64,13 @@ module Queen
 
       # A cancellation cannot wait, since the caller needs its answer and the job might start meanwhile.
       def cancelling
-        open = open_for("cancel_job") { |foreign| warn_of("Queen.cancel_job", foreign, LATER) }
+        open = open_for("cancel_job")
         unless Pools.joining(open, "cancel_job") || test_only?(open, "cancel_job")
-          refuse_or_warn "Queen.cancel_job", open, "it may outlast a rollback: #{LATER}"
+          raise TransactionError, obstacle("Queen.cancel_job", open) if mode == "raise"
+
+          Notice.once "#{obstacle('Queen.cancel_job', open)}, so it may outlast a rollback: #{LATER}"
         end
-        yield nearest(open, "cancel_job")
+        yield OwnTransaction.for_send(nearest(open, "cancel_job"))
       end
 
       # A transaction sees the jobs and steps that it has added, and does not wait for its own locks.
@@ -84,14 +82,11 @@ module Queen
 
       def mode = Configuration.choice(:other_transactions)
 
-      # The connections whose transactions a call must commit with. Yields those that only deserve a warning.
+      # The connections whose transactions a call must commit with.
       def open_for(function)
         return [] if mode == "ignore"
 
-        open = Pools.in_transaction.group_by { |connection| Pools.relation(connection, function) }.except(:read_only)
-        foreign = open.delete(:foreign) if mode == "warn"
-        yield foreign if foreign && block_given?
-        open.values.flatten(1)
+        Pools.in_transaction.reject { |connection| Pools.relation(connection, function) == :read_only }
       end
 
       def nearest(open, function)
@@ -111,17 +106,6 @@ module Queen
           pool ? OwnTransaction.deliver(pool, write) : defer(rest, function, write, partly_committed: true)
         end
         nil
-      end
-
-      def warn_of(what, foreign, advice)
-        Notice.once "#{what} does not commit or roll back with the transaction of #{Pools.names(foreign)}, " \
-                    "which is on another database: #{advice}"
-      end
-
-      def refuse_or_warn(what, open, consequence)
-        raise TransactionError, obstacle(what, open) if mode == "raise"
-
-        Notice.once "#{obstacle(what, open)}, so #{consequence} (config.queen.other_transactions)"
       end
 
       def obstacle(what, open)

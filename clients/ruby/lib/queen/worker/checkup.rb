@@ -16,7 +16,7 @@ module Queen
       end
 
       def warnings
-        [adapter, pool, late_enqueues, order, *queue_names, *queue_options, *priorities, *consumers, other_schedule,
+        [adapter, pool, order, *queue_names, *queue_options, *priorities, *consumers, other_schedule,
          *other_limits].compact
       end
 
@@ -34,13 +34,6 @@ module Queen
         return unless size && size < @settings.concurrency
 
         "Active Record's pool has only #{size} connections: raise it in config/database.yml"
-      end
-
-      # On a single class, the setting is deliberate.
-      def late_enqueues
-        roots = @job_classes.select { |job| %w[ActiveJob::Base ApplicationJob].include?(job.name) }
-        late = roots.find { |job| [true, :always].include?(job.try(:enqueue_after_transaction_commit)) }
-        "jobs of #{late} do not commit with their data: set enqueue_after_transaction_commit = false" if late
       end
 
       def order

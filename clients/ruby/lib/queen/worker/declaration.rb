@@ -71,7 +71,7 @@ module Queen
 
       def send_declaration(list)
         declaration = { name: ENV["PGAPPNAME"].presence || "queen-jobs", host: Socket.gethostname, pid: Process.pid,
-                        library: "activejob-queen", version: VERSION, slots: @slots, defaults: "standard",
+                        library: "activejob-queen", version: VERSION, slots: @slots,
                         sources: list.map { |source| describe(source) }, cron: @sources.recurring.declaration }
         options = @repeat ? { repeat: true, uptime: (now - @started_at).round(3) } : {}
         @protocol.declare(declaration.compact, **options)
@@ -88,8 +88,7 @@ module Queen
         options = @sources.inventory.options_for(queue, group).to_h.transform_values do |value|
           value.is_a?(ActiveSupport::Duration) ? Codec.interval(value) : value
         end
-        defaults = :unlimited if @sources.retries[source] == :unlimited
-        { queue:, group:, defaults:, options: options.presence, repeat: @complete.include?(source) }.compact
+        { queue:, group:, options: options.presence, repeat: @complete.include?(source) }.compact
       end
 
       def name_setting(error)

@@ -5,7 +5,6 @@ module Queen
     # The cron rules that config.queen.recurring describes.
     class Recurring
       PREFIX = "rails:"
-      HEADERS = { "recurring" => true }.freeze
       JOB_KEYS = %i[key dedup_key dedup_scope ttl max_attempts headers time_limit].freeze
       KEYS = (%i[class cron schedule args timezone queue priority misfire skip_while description] + JOB_KEYS).freeze
 
@@ -19,10 +18,13 @@ module Queen
 
       # Without the setting, the rules in the database are another's.
       def declaration
-        { prefix: PREFIX, headers: HEADERS, rules: @rules } if Queen.config.recurring
+        { prefix: PREFIX, headers: owner, rules: @rules } if Queen.config.recurring
       end
 
       private
+
+      # The worker deletes only rules that have these headers.
+      def owner = { "recurring" => (Queen.config.application.presence || Rails.application.class.name).to_s }
 
       def rules(name, given)
         settings = given.to_h.symbolize_keys.assert_valid_keys(KEYS)
@@ -56,7 +58,7 @@ module Queen
       def job_of(settings)
         job = instantiate(settings)
         options = job.queen_options(settings.slice(*JOB_KEYS))
-        options[:headers] = options[:headers].to_h.merge(HEADERS)
+        options[:headers] = options[:headers].to_h.merge(owner)
         data = job.serialize.except("job_id", "enqueued_at", "scheduled_at")
         NewJob.of_active_job(job, data, options)
       end

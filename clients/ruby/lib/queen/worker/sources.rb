@@ -26,8 +26,6 @@ module Queen
       attr_reader :asked, :recurring, :inventory
       # The limits of each source whose consumer takes batches.
       attr_reader :batches
-      # Each consumer's choice of retries.
-      attr_reader :retries
 
       def self.pattern(name)
         /\A#{Regexp.escape(name).gsub('\*', '.*')}\z/
@@ -48,7 +46,6 @@ module Queen
           by_source = consumers.index_by { |consumer| [consumer.queue, consumer.group] }
           @logs = by_source.transform_values(&:name)
           @batches = by_source.transform_values(&:batch_limits).compact
-          @retries = by_source.transform_values(&:retries)
           @names = inventory.queues if @everything
         end
         @list = @logs.keys.freeze
