@@ -13,6 +13,7 @@
 #include "monitor/cron_problems.h"
 #include "monitor/database_problems.h"
 #include "monitor/flow_problems.h"
+#include "monitor/loss_problems.h"
 #include "monitor/published.h"
 #include "monitor/queue_problems.h"
 #include "monitor/space_problems.h"
@@ -173,6 +174,7 @@ add_queues(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const QueueRow &onl
 
 	handler_problems_find(fcinfo, tenant, is_one ? &only : nullptr, problems);
 	flow_problems_find(fcinfo, tenant, only.queue_id, problems);
+	loss_problems_find(fcinfo, tenant, only.queue_id, problems);
 	cron_problems_find(fcinfo, is_one ? &only.tenant : tenant, is_one ? only.name : nullptr, problems);
 	type_problems_find(fcinfo, tenant, only.queue_id, problems);
 

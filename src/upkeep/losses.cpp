@@ -30,6 +30,8 @@ enum LossColumn : int
 	loss_cols,
 };
 
+constexpr const char *loss_code = "count of lost messages";
+
 /* A purge changes the group's id, and a new group may get the name of an old one. */
 int64
 loss_key(const GroupRow *group)
@@ -75,7 +77,7 @@ loss_add(const QueueRow *queue, const GroupRow *group, int64 messages)
 									 Int64GetDatum(key),
 									 TimestampTzGetDatum(GetCurrentTimestamp()),
 									 Int64GetDatum(earlier + messages),
-									 CStringGetTextDatum("count of lost messages"),
+									 CStringGetTextDatum(loss_code),
 									 CStringGetTextDatum("")};
 	const bool nulls[loss_cols] = {};
 
@@ -97,6 +99,22 @@ loss_of(const GroupRow *group)
 		loss = {slot_int8(scan.slot, loss_col_messages), slot_int8(scan.slot, loss_col_last_at)};
 	index_scan_close(&scan);
 	return loss;
+}
+
+LocalArray<int64>
+queues_with_losses()
+{
+	LocalArray<int64> ids = {};
+	IndexScan scan;
+
+	open_losses(&scan, AccessShareLock);
+	for (index_scan_start(&scan, {}); index_scan_next(&scan);)
+		if (const int64 id = slot_int8(scan.slot, loss_col_queue_id);
+			(ids.count == 0 || ids.items[ids.count - 1] != id) &&
+			strcmp(slot_cstring(scan.slot, loss_col_code), loss_code) == 0)
+			ids.append(id);
+	index_scan_close(&scan);
+	return ids;
 }
 
 } // namespace queen

@@ -9,6 +9,7 @@
 
 #include "log/catalog/groups.h"
 #include "queue/queues.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {
@@ -25,8 +26,9 @@ bool log_counts_losses(const QueueRow *queue);
 /* Add to the count. Locks the log's counts to the end of the transaction, so take no further lock after it. */
 void loss_add(const QueueRow *queue, const GroupRow *group, int64 messages);
 
-/* Works on a standby. */
+/* These work on a standby. */
 Loss loss_of(const GroupRow *group);
+LocalArray<int64> queues_with_losses();
 
 } // namespace queen
 

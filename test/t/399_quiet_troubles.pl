@@ -98,6 +98,23 @@ sql(qq{SELECT queen.enqueue('graves', '1'); $bury});
 advance_clock(3600);
 is(problems('graves'), 'warning many_dead_letters', '... until another one dies');
 
+# ---- events that retention deletes unread
+
+sub lose_events
+{
+	sql("SELECT queen.push('sales', to_jsonb(n)) FROM generate_series(1, $_[0]) n; SELECT queen.pop('sales', 'quick', 100, auto_ack => true)");
+	advance_clock(120);
+	wait_until(sub { sql('CALL queen.maintain()'); sql(q{SELECT count(*) FROM queen.list_messages('sales')}) == 0 }, 'retention');
+	return sql(q{SELECT string_agg(message, ', ') FROM queen.list_problems('sales') WHERE code = 'unread_deleted'});
+}
+sql(q{SELECT queen.subscribe('sales', 'quick'), queen.subscribe('sales', 'slow'), queen.configure('sales', '{"retention": "1 min"}')});
+is(lose_events(9), 'Group "slow" of queue "sales" has lost 9 messages', 'a loss is counted');
+advance_clock(30 * 86400);
+is(problems('sales'), 'warning unread_deleted', '... and time does not end its problem');
+sql(q{SELECT queen.dismiss_problem('sales', 'unread_deleted')});
+is(problems('sales'), '', '... but a dismissal does');
+is(lose_events(2), 'Group "slow" of queue "sales" has lost 11 messages', '... until the next loss');
+
 resume_clock();
 check_log($node);
 done_testing();
