@@ -5,6 +5,7 @@
  */
 #include "message/entrance.h"
 
+#include "message/encryption.h"
 #include "message/result_fields.h"
 #include "server/calls/json.h"
 
@@ -57,6 +58,10 @@ job_admit(const Entrance &entrance, const JobDraft &draft)
 	}
 	if (draft.origin == JobOrigin::sent)
 	{
+		if (const QueueRow *queue = entrance.queue; queue != nullptr && draft.content != 0 &&
+													encryption_check(entrance.name, queue->options.encrypted, content))
+			(void) encryption_begin(&queue->tenant, entrance.name);
+
 		/* a duplicate tells a blind producer the earlier job's id only if that job names it */
 		const bool is_signed = (entrance.queue != nullptr && entrance.queue->options.record_producer) ||
 							   (draft.has_dedup_key && entrance_is_blind(entrance));

@@ -421,6 +421,7 @@ queue_options_read(QueueRow *row)
 	Jsonb *more = more_options(row);
 
 	row->options = {.of_work_queue = row->kind == QueueKind::work};
+	row->options.encrypted = jsonb_member(more, encrypted_extra) != nullptr;
 	for (const Option &option : all_options)
 	{
 		const int column = queue_col_first_option + option.storage;

@@ -157,6 +157,9 @@ inline constexpr const char *declared_extra = "declared";
 /* The extra of a work queue with the defaults of its workers' library. */
 inline constexpr const char *library_extra = "library";
 
+/* The extra of a queue that has got an encrypted message. */
+inline constexpr const char *encrypted_extra = "has_encrypted";
+
 /* Pause or resume a queue, waiting for its row's lock. Returns whether that changed anything; 42704 if it is missing. */
 bool queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool paused);
 

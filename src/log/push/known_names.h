@@ -24,6 +24,7 @@ struct KnownName
 	int64 dedup_window;
 	bool dedup_error;
 	bool record_producer;
+	bool encrypted;
 	uint64 channel; /* to be notified, 0: none */
 };
 

@@ -5,6 +5,7 @@
  * Runs in backends.
  */
 #include "log/push/push_message.h"
+#include "message/encryption.h"
 #include "message/headers.h"
 #include "message/printable.h"
 #include "queue/quotas.h"
@@ -53,18 +54,19 @@ add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content
 {
 	TimerMessage message = {};
 	Name queue;
-	bool record_producer;
+	QueueOptions options;
 
 	guard_write(function);
 	queue = queue_argument(fcinfo, Right::producer);
 	disk_admit(Table::log_timers);
 	message.partition = name_argument(fcinfo, 2, "partition");
-	(void) push_check_kind(queue, &record_producer);
+	(void) push_check_kind(queue, &options);
 	reserve_queue(setting_tenant(), queue, QueueKind::log);
 	message.deliver_at = deliver_at_argument(fcinfo, 6, 5);
 	message.raw = raw;
 	message.content = content;
-	message.headers = headers_with_producer(headers, record_producer);
+	message.headers = headers_with_producer(headers, options.record_producer);
+	(void) encryption_check(queue, options.encrypted, stored_value(content, value_form(raw)));
 	message_check_printable(stored_value(content, value_form(raw)), stored_value(message.headers));
 	message.id = message_id_mint(message_id_time());
 	timer_insert_delayed(queue, &message);

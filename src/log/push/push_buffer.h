@@ -24,10 +24,12 @@ struct BufferedQueue
 	bool may_create;	  /* queen.auto_create was on at a push */
 	bool looked;		  /* a push has checked that it is not a work queue */
 	uint64 looked_in;	  /* names_generation() at that time */
-	bool record_producer; /* the option, as of the last push_target */
-	uint64 void_below;	  /* frames with a smaller number were pushed before this transaction dropped the queue */
-	uint32 hash;		  /* of the install_id, the tenant and the name */
-	bool is_captured;	  /* a capture has pushed to it; see push_target_of_capture */
+	bool record_producer; /* these two options are as of the last push_target */
+	bool encrypted;
+	bool begins_encrypted; /* it is yet to be created, and has got an encrypted message */
+	uint64 void_below;	   /* frames with a smaller number were pushed before this transaction dropped the queue */
+	uint32 hash;		   /* of the install_id, the tenant and the name */
+	bool is_captured;	   /* a capture has pushed to it; see push_target_of_capture */
 };
 
 struct BufferedFrame;

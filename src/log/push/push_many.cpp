@@ -139,6 +139,7 @@ push_element(const Batch *batch, PushProgress *progress, int i, BufferedPartitio
 		read_headers(batch, progress, i);
 	frame = progress->blank;
 	content = content_element(&batch->contents, i, frame_headers(&frame));
+	push_check_encryption(target->queue, {content.bytes, value_form(content.raw, content.text)});
 	if (key != nullptr && is_duplicate(batch, i, key, &frame.message_id))
 		return frame.message_id;
 	frame.message_id = message_id_mint(progress->ms);

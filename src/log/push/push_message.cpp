@@ -8,7 +8,7 @@
 #include "core/key_hash.h"
 #include "log/push/flush.h"
 #include "log/push/known_names.h"
-#include "message/printable.h"
+#include "message/encryption.h"
 #include "queue/node.h"
 #include "queue/quotas.h"
 #include "server/calls/uuids.h"
@@ -21,7 +21,7 @@ namespace queen
 {
 
 bool
-push_check_kind(Name queue, bool *record_producer, const char *kind_hint)
+push_check_kind(Name queue, QueueOptions *options, const char *kind_hint)
 {
 	QueueRow row;
 	const bool found = queue_find(setting_tenant(), queue, &row);
@@ -30,7 +30,7 @@ push_check_kind(Name queue, bool *record_producer, const char *kind_hint)
 		queue_check_kind(&row, QueueKind::log, kind_hint);
 	else
 		node_check_may_create(queue);
-	*record_producer = found && row.options.record_producer;
+	*options = found ? row.options : QueueOptions{};
 	quota_check_queues(setting_tenant(), queue);
 	return found;
 }
@@ -41,6 +41,7 @@ push_target(Name queue, Name partition, const char *kind_hint)
 	BufferedPartition *target;
 	BufferedQueue *buffered;
 	KnownName known;
+	QueueOptions options;
 	uint64 generation;
 	Oid install_id;
 
@@ -58,11 +59,14 @@ push_target(Name queue, Name partition, const char *kind_hint)
 	if (known_queue_find(buffered, &known))
 	{
 		buffered->record_producer = known.record_producer;
+		buffered->encrypted = known.encrypted;
 		return target;
 	}
 	/* Report a work queue, or a missing queue with auto_create off, in this call. The flush checks again. */
-	if (!push_check_kind(queue, &buffered->record_producer, kind_hint) && !setting_auto_create)
+	if (!push_check_kind(queue, &options, kind_hint) && !setting_auto_create)
 		raise_unknown_queue(queue);
+	buffered->record_producer = options.record_producer;
+	buffered->encrypted = options.encrypted;
 	buffered->looked = true;
 	buffered->looked_in = generation;
 	return target;
@@ -123,13 +127,24 @@ push_is_duplicate(const KeyLookup *lookup, Name key, core::Uuid *earlier)
 	return true;
 }
 
+void
+push_check_encryption(BufferedQueue *queue, StoredValue content)
+{
+	if (encryption_check(queue->name, queue->encrypted, content) && !queue->begins_encrypted)
+		queue->begins_encrypted = !encryption_begin(&queue->tenant, queue->name);
+}
+
 core::Uuid
 push_message(BufferedPartition *target, uint64 ms, bool raw, const Jsonb *headers, const void *payload, Size size,
 			 const PushKey *key, bool addressed)
 {
+	const StoredValue content = {{(const uint8 *) payload, size}, value_form(raw)};
 	core::Uuid id;
 
-	message_check_printable({{(const uint8 *) payload, size}, value_form(raw)}, stored_value(headers));
+	message_check_printable(content, stored_value(headers));
+	/* a table's writes must not fail for this */
+	if (!target->queue->is_captured)
+		push_check_encryption(target->queue, content);
 	id = message_id_mint(ms);
 	push_buffer_add(target, &id, raw, headers, payload, size, key, addressed);
 	return id;

@@ -9,6 +9,7 @@
 #include "log/push/dedup_lookup.h"
 #include "log/push/push_buffer.h"
 #include "message/arguments.h"
+#include "message/printable.h"
 #include "queue/queues.h"
 
 namespace queen
@@ -20,8 +21,8 @@ BufferedPartition *push_target(Name queue, Name partition, const char *kind_hint
 /* Another partition of the same queue, later in the same call, which has checked the queue already. */
 BufferedPartition *push_target_beside(const BufferedPartition *target, Name partition);
 
-/* Does the queue exist? Raises 42809 if it is not a log queue. Also tells its option record_producer. */
-bool push_check_kind(Name queue, bool *record_producer, const char *kind_hint = hint_for_push);
+/* Does the queue exist? Raises 42809 if it is not a log queue. Also tells its options. */
+bool push_check_kind(Name queue, QueueOptions *options, const char *kind_hint = hint_for_push);
 
 /*
  * push_target for a capture, whose tenant need not be the session's. Writes to its table must not fail for a missing
@@ -41,6 +42,9 @@ KeyLookup push_key(const BufferedPartition *target, Name key, uint32 window_ms =
  * still find the key taken.
  */
 bool push_is_duplicate(const KeyLookup *lookup, Name key, core::Uuid *earlier);
+
+/* See message/encryption.h. push_message does this itself. */
+void push_check_encryption(BufferedQueue *queue, StoredValue content);
 
 /* Buffer a message under a new id, as push_buffer_add does. Raises 54000 if it is too large. */
 core::Uuid push_message(BufferedPartition *target, uint64 ms, bool raw, const Jsonb *headers, const void *payload,

@@ -9,6 +9,7 @@
 #include "log/catalog/partitions.h"
 #include "log/segments/starts.h"
 #include "log/segments/tail_cache.h"
+#include "message/encryption.h"
 #include "queue/notify.h"
 #include "queue/queues.h"
 #include "server/memory/containers.h"
@@ -70,6 +71,8 @@ read_queue(const Resolver *resolver, BufferedQueue *queue, QueueRun *run)
 		refuse_creation("queue", queue->name);
 	queue_table_close(&queues);
 	queue_check_kind(&row, QueueKind::log, hint_for_push);
+	if (queue->begins_encrypted)
+		(void) encryption_begin(&queue->tenant, queue->name);
 	run->known = {};
 	run->known.queue_id = row.queue_id;
 	run->known.log_id = row.log_id;
@@ -77,6 +80,7 @@ read_queue(const Resolver *resolver, BufferedQueue *queue, QueueRun *run)
 	run->known.dedup_window = row.options.dedup_window;
 	run->known.dedup_error = row.options.dedup == OnDuplicate::error;
 	run->known.record_producer = row.options.record_producer;
+	run->known.encrypted = row.options.encrypted;
 	run->known.channel = row.options.notify ? queue_channel(&queue->tenant, queue->name.data, queue->name.size) : 0;
 	run->was_read = true;
 	run->own = row.own;
