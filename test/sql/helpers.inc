@@ -80,7 +80,9 @@ CREATE FUNCTION take(queue text, consumer_group text DEFAULT 'default', max_mess
 RETURNS TABLE (partition text, msg_offset bigint, message jsonb, attempt integer) LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 BEGIN
-	PERFORM queen.subscribe(take.queue, take.consumer_group) WHERE lacks_group(take.queue, take.consumer_group);
+	IF lacks_group(take.queue, take.consumer_group) THEN
+		PERFORM queen.subscribe(take.queue, take.consumer_group);
+	END IF;
 	DELETE FROM taken;
 	INSERT INTO taken
 	SELECT m.ordinality, m.queue, m.partition, m.msg_offset, m.message_id, m.message, m.payload, m.headers, m.enqueued_at,
