@@ -255,7 +255,7 @@ BEGIN
 			CONTINUE;
 		END IF;
 		-- the proxy has refused the nulls that its caller passed (src/filters.h), so the others stand for omitted arguments
-		IF f.name = 'unsubscribe' OR pg_get_function_arguments(f.routine) LIKE '%queen.optional(%' THEN
+		IF f.name = 'unsubscribe' OR pg_get_function_arguments(f.routine) LIKE '%optional(%' THEN
 			f.source := regexp_replace(f.source, '\$\d+', 'queen.optional(\&)', 'g');
 		END IF;
 		PERFORM queen_proxy.install_function(f.routine, f.name NOT IN ('verify', 'has_right'),

@@ -95,7 +95,7 @@ RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
 		UNION ALL
 		SELECT severity, code, tenant, queue, consumer_group, since, format('%s (node %s)', message, node), detail,
 			-- the proxy's functions instead of the node's, but not within a quoted name
-			regexp_replace(hint, $r$\mqueen\.(?=list_|configure|unsubscribe|resume|skip|extend_all|change_visibility|status|run_job|grant_|(?:declare|drop)_handler|retry_blocked|(?:retry|delete)_dead)(?=(?:[^']*'[^']*')*[^']*$)$r$,
+			regexp_replace(hint, $r$\mqueen\.(?=list_|configure|unsubscribe|resume|skip|extend_all|change_visibility|status|run_job|grant_|(?:declare|drop)_handler|retry_blocked|dismiss_problem|(?:retry|delete)_dead)(?=(?:[^']*'[^']*')*[^']*$)$r$,
 				'queen_cluster.', 'g')
 		FROM theirs) p
 	ORDER BY array_position('{critical, warning}', severity), queue COLLATE "C" NULLS FIRST, code, message COLLATE "C" LIMIT queen_proxy.row_limit(max_rows)

@@ -410,6 +410,7 @@ SELECT bool_and(a ~ '^(22007|22023): ') AS refused FROM unnest(ARRAY['infinity',
 		'SELECT queen.configure(''bad'', jsonb_build_object(''lease_time'', %L))']) call,
 	LATERAL (SELECT a FROM attempt(format(call, i)) a LIMIT 1) s;
 -- An interval of months and days that add up is as good as one of hours.
+SELECT queen.subscribe('bad', 'lease time');
 SELECT count(*) FROM queen.pop('bad', 'lease time', lease_time => '1 month -30 days 1 hour');
 
 -- Headers and batches of the wrong shape.
