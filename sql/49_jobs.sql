@@ -81,8 +81,8 @@ Arguments:
   dedup_key: the last job with this key, while the queue remembers it
   order_by: "newest" or "oldest" first, for ended jobs only
   after: the resume_after of the previous page
-  max_rows: the page size
-  max_examined: the most jobs to examine';
+  max_rows: the page size; without it, the list is complete
+  max_examined: the most jobs to examine; by default 2,000,000 for a page';
 
 CREATE FUNCTION queen.count_jobs(queue text, state text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL,
 	headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL, error text DEFAULT NULL, priority text DEFAULT NULL,

@@ -33,6 +33,6 @@ CREATE FUNCTION queen.list_partitions(queue text, max_rows integer DEFAULT NULL,
 	OUT committed bigint, OUT lag bigint, OUT oldest_at timestamptz, OUT state text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_partitions';
 COMMENT ON FUNCTION queen.list_partitions(text, integer, text, text, text) IS
-'Returns a page of partitions in the byte order of their names, at a cost independent of their total number. "prefix" selects names, and consumer_group fills in the columns of queen.lag.
+'Returns partitions in the byte order of their names. The cost of a page is independent of their total number. "prefix" selects names, and consumer_group fills in the columns of queen.lag.
 
 "messages" counts the retained offsets, first_offset to end_offset, including gaps. newest_at is the time of the last push. In an empty partition it is null, and end_offset is first_offset - 1.';
