@@ -30,12 +30,13 @@ bool
 is_used_as_log(const QueueRow *log)
 {
 	const DeadChoice letters = {log->queue_id, &log->tenant, name_from_cstring(log->name)};
+	const uint32 marks = 1 + log->options.encrypted; /* members of more_options that timers cause */
 	SnapshotData dirty;
 	int groups;
 
 	InitDirtySnapshot(dirty);
 	(void) group_list(log->queue_id, &dirty, &groups);
-	return groups > 0 || log->paused || JB_ROOT_COUNT(DatumGetJsonbP(log->values[queue_col_more_options])) > 1 ||
+	return groups > 0 || log->paused || JB_ROOT_COUNT(DatumGetJsonbP(log->values[queue_col_more_options])) > marks ||
 		   std::count(log->nulls + queue_col_first_option, log->nulls + queue_col_paused, false) > 0 ||
 		   dead_letters_any(&letters, nullptr);
 }

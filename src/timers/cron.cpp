@@ -5,7 +5,7 @@
  * Runs in backends, list_cron_rules also on a standby.
  */
 #include "log/push/push_message.h"
-#include "message/headers.h"
+#include "message/entrance.h"
 #include "message/job_type.h"
 #include "message/printable.h"
 #include "queue/queues.h"
@@ -20,7 +20,6 @@
 #include "timers/rule_options.h"
 #include "timers/timers.h"
 #include "workqueue/put/put.h"
-#include "workqueue/rows/keys.h"
 
 namespace queen
 {
@@ -138,15 +137,20 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	timezone = name_argument(fcinfo, 4, "timezone");
 	keyed_row_put(row, rule_col_misfire, PointerGetDatum(misfire_argument(fcinfo, 5)));
 	partition = name_argument(fcinfo, 6, "partition");
-	headers = headers_with_key_argument(headers_argument(fcinfo, 7), fcinfo, 8);
+	headers = headers_argument(fcinfo, 7);
+
+	const Name key = has_argument(fcinfo, 8) ? name_argument(fcinfo, 8, "key") : Name{};
+
 	if (Jsonb *options = rule_options_argument(fcinfo, options_arg))
 		keyed_row_put(row, rule_col_options, JsonbPGetDatum(options));
-	if (has_argument(fcinfo, 8) || !row->nulls[rule_col_options])
+	if (key.data != nullptr || !row->nulls[rule_col_options])
 		require_work_queue(name);
 
 	const bool exists = queue_find(name->tenant, name->queue, &queue);
+	Entrance entrance = entrance_of_call(fcinfo);
 
-	headers = headers_with_producer(headers, exists && queue.options.record_producer);
+	entrance.queue = exists ? &queue : nullptr;
+	headers = job_admit(entrance, {rule_content(row), value_form(row->nulls[rule_col_message]), headers, {.key = key}});
 	if (exists && !is_default_partition(partition))
 		queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
 	recurrence_arguments(PG_GETARG_TEXT_PP(2), timezone, now, recurrence);

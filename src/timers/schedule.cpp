@@ -4,8 +4,7 @@
  * Raises. Locks: the timers' rows, to the end of the transaction; see README.md for who waits. Runs in backends.
  */
 #include "log/push/push_message.h"
-#include "message/headers.h"
-#include "message/printable.h"
+#include "message/entrance.h"
 #include "queue/quotas.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
@@ -18,7 +17,6 @@
 #include "timers/timers.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/put/put.h"
-#include "workqueue/rows/keys.h"
 
 namespace queen
 {
@@ -125,16 +123,20 @@ schedule_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	message.partition = name_argument(fcinfo, 5, "partition");
 
 	const bool exists = queue_find(name.tenant, name.queue, &queue);
+	Entrance entrance = entrance_of_call(fcinfo);
 
 	work_arguments(fcinfo, 6, 7, 10, exists ? &queue : nullptr, &message);
 	reserve_queue(name.tenant, name.queue, message.priority != 0 ? QueueKind::work : QueueKind::log,
 				  message.priority == 0 && is_default_partition(message.partition));
-	message.headers = headers_with_key_argument(headers_traced(headers_argument(fcinfo, 8)), fcinfo, 10);
-	message.headers = headers_with_producer(message.headers, exists && queue.options.record_producer);
 	mode = mode_argument(fcinfo, 9);
 	message.raw = raw;
 	message.content = PointerGetDatum(PG_GETARG_VARLENA_P(2));
-	message_check_printable(stored_value(message.content, value_form(raw)), stored_value(message.headers));
+	entrance.queue = exists ? &queue : nullptr;
+	message.headers = job_admit(
+		entrance, {message.content,
+				   value_form(raw),
+				   headers_argument(fcinfo, 8),
+				   {.key = has_argument(fcinfo, 10) ? name_argument(fcinfo, 10, "key") : Name{}, .is_traced = true}});
 	message.id = message_id_mint(message_id_time());
 	verdict = schedule(&name, &message, mode, exists ? &queue : nullptr);
 	return timer_verdict_record(fcinfo, verdict, uuid_to_datum(message.id));

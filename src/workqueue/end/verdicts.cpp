@@ -9,8 +9,7 @@
 #include <algorithm>
 
 #include "message/arguments.h"
-#include "message/headers.h"
-#include "message/printable.h"
+#include "message/entrance.h"
 #include "queue/event_counts.h"
 #include "server/calls/errors.h"
 #include "server/calls/json.h"
@@ -141,14 +140,11 @@ revise(const MessageTable *messages, const QueueRow *queue, MessageRow *row, con
 	Jsonb *headers = headers_of(row);
 
 	/* other consumers trust a job as much as its producer */
-	if (!OidIsValid(grantee_for("enqueue_many", Right::producer, name_from_cstring(queue->name))))
-		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-						errmsg("permission denied to change a job of queue \"%s\"", queue->name),
-						errhint("Give the worker's role the right of queen.grant_producer().")));
+	Entrance entrance = entrance_of_role(GetUserId(), "enqueue_many", name_from_cstring(queue->name));
+
+	entrance.queue = queue;
 	if (revision->headers != nullptr)
 		headers = headers_replace(headers, revision->headers);
-	if (content != 0 || revision->headers != nullptr)
-		headers = headers_with_producer(headers, queue->options.record_producer);
 	/* a framework may retry forever, so the count stands still at its maximum */
 	if (revision->extra_attempt && row->attempts >= max_attempts_limit - 1)
 		row->attempts--;
@@ -158,9 +154,12 @@ revise(const MessageTable *messages, const QueueRow *queue, MessageRow *row, con
 		message_set_content(messages, row, value_form(revision->message == 0), content);
 	for (MessageColumn column : {message_col_message, message_col_payload, message_col_message_text})
 		if (!row->nulls[column])
-			message_check_printable(stored_value(row->values[column], value_form(column == message_col_payload,
-																				 column == message_col_message_text)),
-									stored_value(headers));
+			headers = job_admit(entrance,
+								{row->values[column],
+								 value_form(column == message_col_payload, column == message_col_message_text),
+								 headers,
+								 {},
+								 content != 0 || revision->headers != nullptr ? JobOrigin::sent : JobOrigin::stored});
 	row->values[message_col_headers] = PointerGetDatum(headers);
 	row->nulls[message_col_headers] = headers == nullptr;
 	if (revision->priority != 0)

@@ -16,32 +16,6 @@ namespace queen
 
 inline constexpr int64 last_key_hash = INT64CONST(1) << 62;
 
-/* The headers, which may be null, with this key. */
-inline Jsonb *
-headers_with_key(Jsonb *headers, Name key)
-{
-	JsonbPair pair = {};
-	JsonbValue object = {};
-
-	/* built without the parser, because a batch does this for each job */
-	pair.key.type = pair.value.type = jbvString;
-	pair.key.val.string = {(int) strlen(key_header), const_cast<char *>(key_header)};
-	pair.value.val.string = {(int) key.size, const_cast<char *>(key.data)};
-	object.type = jbvObject;
-	object.val.object = {1, &pair};
-
-	const Datum own = JsonbPGetDatum(JsonbValueToJsonb(&object));
-
-	return DatumGetJsonbP(headers == nullptr ? own : DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(headers), own));
-}
-
-/* The same with the argument "key", if it is given. */
-inline Jsonb *
-headers_with_key_argument(Jsonb *headers, FunctionCallInfo fcinfo, int argno)
-{
-	return has_argument(fcinfo, argno) ? headers_with_key(headers, name_argument(fcinfo, argno, "key")) : headers;
-}
-
 /* Its data is null if there is no key. */
 inline Name
 key_of(Jsonb *headers)
