@@ -364,7 +364,7 @@ func (l *loop) declare() bool {
 	host, _ := os.Hostname()
 	r, ok := l.db.declare(
 		object{"name": "worker", "host": host, "pid": os.Getpid(), "library": "go", "version": "1", "slots": 1,
-			"sources": sources, "defaults": "standard"},
+			"sources": sources},
 		object{"repeat": l.repeat, "uptime": time.Since(started).Seconds()})
 	if !r.Done {
 		declared.Store(false)

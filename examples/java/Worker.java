@@ -379,7 +379,7 @@ public class Worker {
             var process = ManagementFactory.getRuntimeMXBean(); // its name is pid@host
             var result = db.declare(
                 Map.of("name", "worker", "host", process.getName().replaceFirst(".*@", ""), "pid", process.getPid(),
-                    "library", "java", "version", "1", "slots", 1, "defaults", "standard",
+                    "library", "java", "version", "1", "slots", 1,
                     "sources", Arrays.stream(queues).map(queue -> Map.of("queue", queue)).toList()),
                 Map.of("repeat", repeat, "uptime", now() / 1000));
             if (result != null && result.containsKey("done")) {

@@ -399,7 +399,7 @@ class Loop
         }
         $result = $this->db->declare([
             'name' => 'worker', 'host' => gethostname(), 'pid' => getmypid(), 'library' => 'php', 'version' => '1', 'slots' => 1,
-            'sources' => array_map(fn (string $queue) => ['queue' => $queue], $this->queues), 'defaults' => 'standard',
+            'sources' => array_map(fn (string $queue) => ['queue' => $queue], $this->queues),
         ], ['repeat' => $this->repeat, 'uptime' => (int) (now() - $this->startedAt)]);
         State::$declared = isset($result->done);
         $this->repeat = $this->repeat || State::$declared;
