@@ -43,14 +43,15 @@ class Pauser(Actor):
                              end=self.rng.choices(("commit", "rollback"), (8, 1))[0])
         queue = self.rng.choice(LASTING)
         group = self.rng.choice((None, *QUEUES[queue].groups))
-        self.transaction(lambda tx: self.do("SELECT queen.pause(%s, %s)", queue, group), allowed=UNKNOWN)
+        self.transaction(lambda tx: self.do("SELECT queen.pause(%s, queen.optional(%s::text))", queue, group),
+                         allowed=UNKNOWN)
         self.do("INSERT INTO soak.pauses VALUES (%s, %s, true)", queue, group)
         self.settings.stop.wait(self.rng.random() * self.longest)
 
 
 def resume(actor, queue: str, group: str):
     actor.do("INSERT INTO soak.pauses VALUES (%s, %s, false)", queue, group)
-    actor.do("SELECT queen.resume(%s, %s)", queue, group)
+    actor.do("SELECT queen.resume(%s, queen.optional(%s::text))", queue, group)
 
 
 class Redriver(Actor):
@@ -84,7 +85,8 @@ class Redriver(Actor):
         if self.rng.random() < 0.3:
             time.sleep(self.rng.random() * 0.05)
         selection = "%s, consumer_group => %s, matching => '$queen_id == $ids[*]', vars => %s"
-        call = f"delete_dead({selection})" if purge else f"retry_dead({selection}, to_group_only => false)"
+        call = (f"delete_dead({selection})" if purge
+                else f"retry_dead({selection}, to_group_only => false, out_of_order => true)")
         self.do(f"INSERT INTO soak.redrives SELECT %s, queen.{call}",
                 tx, queue, letters[0][0], json.dumps({"ids": [message_id for _, message_id in letters]}))
         if self.rng.random() < 0.5:

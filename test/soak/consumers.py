@@ -32,8 +32,7 @@ class AutoConsumer(Pusher):
     seldom = None  # does this transaction go to a queue in which few may fail?
 
     def step(self):
-        # what is born again after a drop has the default max_deliveries, its messages must not die of pops that roll
-        # back
+        # what is born again after a drop has the default retry_delay, which pops that roll back would wait for
         names = consumed(self.group)
         self.seldom = bool(names) and QUEUES[self.rng.choice(names)].dropped
         end = self.rng.choices(("commit", "rollback", "fail"), (120, 2, 1) if self.seldom else (12, 2, 1))[0]
@@ -290,14 +289,15 @@ class Seeker(Pusher):
         if what < 0.5:
             # near where the others are, and beyond the end
             offset = max(0, known[2] + self.rng.randint(-200, 20))
-            self.do("SELECT queen.seek(%s, %s, %s, %s)", queue, self.group, offset, part)
+            self.do("SELECT queen.seek(%s, %s, %s, queen.optional(%s::text), allow_gap => true)",
+                    queue, self.group, offset if part else 0, part)
         elif what < 0.7:
-            self.do("SELECT queen.seek_to_time(%s, %s, now() - make_interval(secs => %s), %s)",
-                    queue, self.group, self.rng.random() * 3, part)
+            self.do("SELECT queen.seek_to_time(%s, %s, now() - make_interval(secs => %s), queen.optional(%s::text), "
+                    "allow_gap => true)", queue, self.group, self.rng.random() * 3, part)
         else:
             if self.rng.random() < 0.2:
                 self.one(tx, queue)
-            self.do("SELECT queen.seek_to_end(%s, %s, %s)", queue, self.group, part)
+            self.do("SELECT queen.seek_to_end(%s, %s, queen.optional(%s::text))", queue, self.group, part)
         self.do(MOVED, tx, queue, self.group, part, part)
         # the replay will delete them
         self.do("""

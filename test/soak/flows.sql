@@ -140,8 +140,12 @@ BEGIN
 		BEGIN
 			goes_on = flowed.run_step(d, n);
 		EXCEPTION WHEN raise_exception OR SQLSTATE 'QN001' THEN
-			PERFORM queen.retry(d.message_id, d.receipt, error => SQLERRM);
 			goes_on = false;
+			BEGIN
+				PERFORM queen.retry(d.message_id, d.receipt, error => SQLERRM);
+			EXCEPTION WHEN SQLSTATE 'QN001' THEN
+				NULL;
+			END;
 		END;
 		-- not by random(), which a repeated step seeds in the same way
 		IF gen_random_uuid()::text LIKE '0%' THEN
@@ -152,7 +156,7 @@ BEGIN
 			n = n + 1;
 		END IF;
 	END LOOP;
-	IF goes_on AND queen.complete(d.message_id, d.receipt, to_jsonb(d.message_id)) THEN
+	IF goes_on AND (SELECT * FROM queen.complete_batch(ARRAY[d.message_id], ARRAY[d.receipt], ARRAY[to_jsonb(d.message_id)])) THEN
 		INSERT INTO flowed.effects VALUES (d.message_id, 'done');
 		PERFORM flowed.linger();
 	END IF;
@@ -174,7 +178,7 @@ BEGIN
 			OR EXISTS (SELECT FROM queen.job_steps WHERE (job_id, step) = (g.job, g.step)))
 		ORDER BY random() LIMIT 1 FOR UPDATE SKIP LOCKED
 	LOOP
-		UPDATE flowed.signals SET answer = queen.signal_job(s.queue, job, step, to_jsonb(job || step)) WHERE (job, step) = (s.job, s.step);
+		UPDATE flowed.signals SET answer = queen.signal_job(s.queue, job, step, to_jsonb(job || step), '{"missing_ok": true}') WHERE (job, step) = (s.job, s.step);
 	END LOOP;
 END $$;
 

@@ -19,7 +19,7 @@ JOB_INVARIANTS = {
     "job vanished": "a job that is gone was completed, cancelled, replaced, dead, or expired by a chosen ttl",
     "job ends twice": "a job is in one place, and after its end in none",
     "job shared": "a job is not delivered while a worker has it, or before its retry",
-    "receipt": "a receipt works until its delivery ends, and no longer",
+    "receipt": "a receipt works while its job is hidden, and never after its verdict or the next delivery",
     "attempts": "attempts are counted unless postponed; none beyond the maximum, and no job dies early",
     "job time": "a job is due when its earliest producer asked, and is not delivered before that or after its ttl",
     "duplicate dropped": "a job is dropped or refused only for the one that holds its dedup_key",
@@ -118,7 +118,6 @@ class Job:
     attempts: int = 0
     end: Call = None
     death: Place = None
-    aged: bool = False  # its default ttl was made to end
     failed: Call = None  # the fail that it has not been revived from
     revivals: list = field(default_factory=list)  # the runs before which it may have been dead
     deaths: list = field(default_factory=list)  # (the verdict that killed it, the run that revived it)
@@ -412,11 +411,6 @@ class History:
         if job.deliveries and (last := job.deliveries[-1]).end is None:
             last.end, last.held_until = call, min(last.held_until, call.began)
 
-    def age(self, job: Job, call: Call):
-        """SQL has moved the end of the default ttl to the present."""
-        self.check_alive(job, call)
-        job.aged = True
-
     def check_alive(self, job: Job, call: Call):
         if job.end is not None:
             raise Violation("job ends twice", f"{job}: {call.kind} after {job.end.kind} (call {call.id})")
@@ -435,9 +429,9 @@ class History:
             if is_open and call.at < delivery.until - MICROSECOND and not (ends_it or self.may_be_replaced(job)):
                 raise Violation("receipt", f"{job}: {call.kind} refused a valid receipt (call {call.id})")
             return None
-        if (not is_open or delivery is not job.deliveries[-1]
-                or call.began > delivery.until + MICROSECOND and call.xid != delivery.take.xid):
+        if not is_open or delivery is not job.deliveries[-1]:
             raise Violation("receipt", f"{job}: {call.kind} took a receipt that had ended (call {call.id})")
+        self.figures["late receipts"] += call.began > delivery.until
         if call.kind == "change_visibility" and job.was_cancelled_for(call):
             raise Violation("cancelled", f"{job} was extended (call {call.id})")
         return delivery
@@ -518,10 +512,10 @@ class History:
         exhausted = job.death.attempts >= job.max_attempts
         # the producer of a duplicate may not have agreed to the deletion, nor a worker that has asked for a retry
         is_kept = job.queue.on_expiry == "dead" or job.duplicates or job.ended_by("reject", "postpone")
-        expired = job.aged or (job.expiry(job.put) <= job.death.at and is_kept)
+        expired = job.expiry(job.put) <= job.death.at and is_kept
         if job.death.attempts < job.attempts or not (exhausted or expired or job.failed):
             raise Violation("attempts", f"{job} died with {job.death.attempts} attempts; {job.attempts} were made")
-        how = "failed" if job.failed else "dead" if exhausted else "aged" if job.aged else "dead by ttl"
+        how = "failed" if job.failed else "dead" if exhausted else "dead by ttl"
         self.figures[f"jobs {how}"] += 1
 
     def check_deliveries(self, job: Job):

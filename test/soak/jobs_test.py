@@ -24,8 +24,8 @@ def calls_of(kind: str):
     return lambda job="a", **changed: (kind, job, changed)
 
 
-put, refuse, take, ack, reject, requeue, hide, cancel, age = map(calls_of, (
-    "put", "refuse", "take", "acknowledge", "reject", "requeue", "change_visibility", "cancel", "age"))
+put, refuse, take, ack, reject, requeue, hide, cancel = map(calls_of, (
+    "put", "refuse", "take", "acknowledge", "reject", "requeue", "change_visibility", "cancel"))
 
 
 def case(invariant: str | None, what: str, *calls, **arguments):
@@ -57,8 +57,7 @@ case("job vanished", "a job is gone", put(), places=[])
 case(None, "a job is gone after its ttl", put(ttl=5), places=[])
 case("job vanished", "a job is gone before its ttl", put(ttl=5), places=[], now=4)
 case("job vanished", "a delayed job is gone before its ttl", put(ttl=5, delay=5), places=[], now=9)
-case("job vanished", "a job is gone after the default ttl", put(), age(), places=[])
-case(None, "a job is dead after the default ttl", put(), age(), places=dead(0))
+case("attempts", "a job is dead by age alone", put(), places=dead(0))
 case("job vanished", "a job is gone despite on_expiry", put(), places=[], message_ttl=5, on_expiry="dead")
 case(None, "a job is dead by on_expiry", put(), places=dead(0), message_ttl=5, on_expiry="dead")
 case("attempts", "a job is dead before its ttl", put(), places=dead(0, 3), message_ttl=5, on_expiry="dead")
@@ -85,7 +84,8 @@ case("attempts", "an attempt too many", put(), take(attempt=5))
 case("attempts", "dead too soon", put(), take(), places=dead(1))
 case("receipt", "a valid receipt is refused", put(), take(), ack(done=False))
 case(None, "an expired receipt is refused", put(), take(until=1.5), ack(done=False))
-case("receipt", "an expired receipt works", put(), take(until=1.5), ack())
+case(None, "an expired receipt works", put(), take(until=1.5), ack())
+case("receipt", "even after the next delivery", put(), take(until=1.5), take(attempt=2, receipt="s"), ack())
 case(None, "a receipt lasts in the transaction that took the job", put(), take(until=1.5), ack(xid=1))
 for late in ack(xid=2), hide(xid=2):
     case(None, f"but its place is free before {late[0]}", put(), put("b"), take(until=2.5), take("b", until=3.5), late,

@@ -62,7 +62,7 @@ class WorkQueue:
     weight: int = 0  # of what is enqueued and dequeued
     solo: bool = False  # one session has it to itself, so its order is known
     stubborn: bool = False  # that session gives some jobs back again and again
-    edited: bool = False  # priorities and expiry times are changed by SQL
+    edited: bool = False  # priorities are changed by SQL
     steered: bool = False  # its jobs are cancelled and run by their ids
     keys: float = 0.3  # the share of jobs that have a key,
     ttls: float = 0.0  # and of those that have a ttl of their own

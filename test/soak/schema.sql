@@ -140,3 +140,11 @@ CREATE TABLE soak.looks (
 	view       text    NOT NULL,
 	rows       bigint  NOT NULL
 );
+
+-- A delayed job that has just entered its queue is no timer any more.
+CREATE FUNCTION soak.cancel_timer(queue text, key text) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN queen.cancel(queue, key) = 'cancelled';
+EXCEPTION WHEN wrong_object_type THEN
+	RETURN false;
+END $$;

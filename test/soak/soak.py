@@ -30,7 +30,7 @@ from pushers import KeyedPusher, Preparer, Pusher
 from queues import FOLLOWED, PRELOADED, QUEUES, WORK_QUEUES
 from timekeepers import FIRED, RULE, Timekeeper
 from watchers import COLLECTED, COLLECTED_NAMES, LOOK_NAMES, LOOKS, Collector, Owner, Watcher
-from workers import (Ager, AnyWorker, Canceller, Enqueuer, Finisher, Procrastinator, Soloist, Steerer,
+from workers import (AnyWorker, Canceller, Enqueuer, Finisher, Procrastinator, Soloist, Steerer,
                      Tuner, Worker)
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -73,7 +73,6 @@ JOB_CAST = (
     (Steerer, 2),
     (Tuner, 1),
     (Canceller, 1),
-    (Ager, 1),
     (Owner, 1),
     (Collector, 1),
     (Keeper, 2),
@@ -173,6 +172,8 @@ def set_up():
     sql(f"ALTER DATABASE {os.environ['PGDATABASE']} SET queen.flush_timeout = 0")
     for name, queue in QUEUES.items():
         sql("SELECT queen.create_queue(%s, options => %s)", name, json.dumps(queue.options))
+        for group in queue.groups:
+            sql("SELECT queen.subscribe(%s, %s)", name, group)
         if queue.trimmed:
             keep_partitions(name, queue.partitions)
     for name, work_queue in WORK_QUEUES.items():
@@ -329,7 +330,8 @@ def drain(settings: Settings):
     finisher.work_off()
     leave_hotlist_alone(settings)
     for queue, group in sql(ARE_PAUSED):
-        sql("INSERT INTO soak.pauses VALUES (%s, %s, false); SELECT queen.resume(%s, %s)", queue, group, queue, group)
+        sql("INSERT INTO soak.pauses VALUES (%s, %s, false); SELECT queen.resume(%s, queen.optional(%s::text))",
+            queue, group, queue, group)
     conn = psycopg2.connect(application_name="soak-quiet-drain",
                             options=WITHOUT_HOTLIST if settings.hotlist == "off" else "")
     conn.autocommit = True
@@ -413,7 +415,7 @@ NEEDED_OF_LOGS = {
     "timers fired": 5, "ticks": 0.2, "looks at views": 3}
 NEEDED = {
     "commits": 20, "failures": 1, "enqueued": 10, "dequeued again": 0.5,
-    "jobs completed": 5, "jobs dead": 0.05, "jobs dead by ttl": 0.05, "jobs aged": 0.05, "jobs expired": 0.05,
+    "jobs completed": 5, "jobs dead": 0.05, "jobs dead by ttl": 0.05, "late receipts": 0.03, "jobs expired": 0.05,
     "jobs cancelled": 0.1, "jobs replaced": 0.2, "jobs refused": 0.1, "jobs chained": 0.05,
     "jobs in order": 1, "jobs dropped until done": 0.1, "jobs dropped until delivered": 0.1,
     "jobs dropped until window": 0.1, "jobs postponed": 0.2, "jobs failed": 0.05, "jobs revived": 0.05,

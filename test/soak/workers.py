@@ -6,7 +6,7 @@ import time
 
 import psycopg2
 
-from client import Actor, until
+from client import LEASE_LOST, Actor, until
 from model import Violation
 from queues import PRIORITIES, TUNED, WORK_QUEUES
 
@@ -38,6 +38,23 @@ class JobActor(Actor):
             INSERT INTO soak.jobs ({columns}, {', '.join(constants)})
             SELECT *, {', '.join(['%s'] * len(constants))} FROM call
             RETURNING message_id, receipt""", *args, *constants.values())
+
+    def transaction(self, *args, **options):
+        return super().transaction(*args, **options, allowed=LEASE_LOST)
+
+    def record_verdict(self, tx: int, kind: str, queue: str, query: str, *args, **constants):
+        """A receipt that has ended raises. That fails the transaction, or in a savepoint, is recorded."""
+        if self.rng.random() < 0.5:
+            self.record(tx, kind, queue, "done", query, *args, **constants)
+            return
+        ((began, snapshot),) = self.rows("SAVEPOINT verdict; SELECT clock_timestamp(), pg_current_snapshot()")
+        try:
+            self.record(tx, kind, queue, "done", query, *args, **constants)
+        except psycopg2.Error as error:
+            if error.pgcode not in LEASE_LOST:
+                raise
+            self.do("ROLLBACK TO verdict")
+            self.record(tx, kind, queue, "done", "SELECT false", began=began, snapshot=snapshot, **constants)
 
     def some_queue(self) -> str:
         return self.rng.choices(tuple(SHARED), tuple(SHARED.values()))[0]
@@ -159,12 +176,12 @@ class JobActor(Actor):
             "retry": ("reject", SECONDS, delay, {"delay": delay}),
             "postpone": ("postpone", SECONDS, delay, {"delay": delay}),
             "fail": ("fail", "%s", "given up", {})}[function]
-        self.record(tx, kind, queue, "done", f"SELECT queen.{function}(%s, %s, {argument})", message_id, receipt, value,
-                    message_id=message_id, receipt=receipt, via=function, **noted)
+        self.record_verdict(tx, kind, queue, f"SELECT queen.{function}(%s, %s, {argument})", message_id, receipt, value,
+                            message_id=message_id, receipt=receipt, via=function, **noted)
 
     def end(self, tx: int, kind: str, queue: str, message_id: str, receipt: str):
-        self.record(tx, kind, queue, "done", f"SELECT queen.{FUNCTIONS[kind]}(%s, %s)", message_id, receipt,
-                    message_id=message_id, receipt=receipt)
+        self.record_verdict(tx, kind, queue, f"SELECT queen.{FUNCTIONS[kind]}(%s, %s)", message_id, receipt,
+                            message_id=message_id, receipt=receipt)
 
     def end_batch(self, tx: int, kind: str, queue: str, deliveries: list):
         arrays = [list(column) for column in zip(*deliveries)]
@@ -183,7 +200,7 @@ class JobActor(Actor):
                     message_id=NO_JOB, most=most)
 
     def cancel(self, tx: int, queue: str, message_id: str):
-        self.record(tx, "cancel", queue, "done", "SELECT queen.cancel(%s, %s) = 'cancelled'", queue, message_id,
+        self.record(tx, "cancel", queue, "done", "SELECT soak.cancel_timer(%s, %s)", queue, message_id,
                     message_id=message_id)
 
 
@@ -442,21 +459,6 @@ class Tuner(JobActor):
             self.transaction(lambda tx: self.configure_key(tx, self.rng.choice((0, 1, 5, 5, None))),
                              end=self.some_end())
         self.pause(0.3)
-
-
-class Ager(JobActor):
-    """Lets the seven days pass that a job lives if nobody has chosen a ttl."""
-
-    role = "ager"
-
-    def step(self):
-        queue = self.rng.choice([name for name, queue in WORK_QUEUES.items() if queue.edited])
-        self.transaction(lambda tx: self.record(tx, "age", queue, "message_id", """
-            UPDATE queen.messages SET expires_at = clock_timestamp() WHERE message_id IN (
-                SELECT message_id FROM queen.messages m JOIN queen.queues USING (log_id)
-                WHERE name = %s AND expires_at > now() + interval '1 day' LIMIT 3 FOR UPDATE OF m SKIP LOCKED)
-            RETURNING message_id""", queue))
-        self.pause(0.5)
 
 
 class Finisher(JobActor):
