@@ -47,6 +47,16 @@ CREATE TABLE queen.dismissals (
 	role_name       text        NOT NULL COLLATE "C",
 	PRIMARY KEY (queue_id, problem)
 );
+-- Retention counts its losses here (src/upkeep/losses.h), also when the disk is full: see queen.log_dropped.
+ALTER TABLE queen.dismissals SET (vacuum_truncate = off);
+DO $$
+BEGIN
+	INSERT INTO queen.dismissals VALUES (0, 0, now(), 0, '', '');
+	RAISE EXCEPTION 'undo';
+EXCEPTION WHEN raise_exception THEN
+	NULL;
+END
+$$;
 SELECT pg_catalog.pg_extension_config_dump('queen.dismissals', '');
 
 CREATE FUNCTION queen.stat_problems(queue text DEFAULT NULL, max_rows integer DEFAULT NULL, tenant uuid DEFAULT NULL, options jsonb DEFAULT NULL,

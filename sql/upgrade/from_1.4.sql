@@ -2,6 +2,8 @@
 
 -- as installed: sql/12_updated_at.sql
 
+ALTER TABLE queen.dismissals SET (vacuum_truncate = off);
+
 INSERT INTO queen_update.successors VALUES
 	('acknowledge', 'queen.complete', 'same right'),
 	('acknowledge_batch', 'queen.complete_batch', 'same right'),
