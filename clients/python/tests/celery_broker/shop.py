@@ -250,6 +250,14 @@ def make_app(url="queen://", **settings):
         app.send_task("add", [1, 2], ignore_result=True, **options)
         hold(self, token)
 
+    @task("run_twice")
+    def run_twice(self, token, in_transaction, **options):
+        from pg_queen.celery import using
+
+        if note(token) == 1:
+            with psycopg.connect(application_name="tests") as conn, using(conn if in_transaction else None):
+                self.apply_async([token, in_transaction], **options)
+
     @task("block")
     def block(self, token):
         """Lets no other greenlet run, and ignores SIGTERM in a process of the pool."""

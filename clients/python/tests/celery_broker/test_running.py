@@ -92,11 +92,11 @@ def test_an_error_in_throws_fails_the_result_but_makes_no_dead_letter(app, worke
     dead_letter(worker.queue, app.send_task("charge", [0], queue=worker.queue))
 
 
-def test_a_task_that_sends_a_duplicate_of_itself_is_warned_of(app, solo):
-    open_gate(token := unique())
-    options = {"queue": solo.queue, "dedup_key": token}
-    app.send_task("send_and_hold", [token], options, **options).get(PATIENCE)
-    assert "under its own dedup_key" in solo.log()
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_a_task_can_send_its_next_run_under_its_own_key(app, solo, in_transaction):
+    options = {"queue": solo.queue, "dedup_key": (token := unique())}
+    app.send_task("run_twice", [token, in_transaction], options, **options)
+    until(lambda: len(runs(token)) == 2)
 
 
 def test_celery_owns_retries_and_they_keep_the_keys_and_the_trace(app, prefork):

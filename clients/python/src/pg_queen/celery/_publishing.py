@@ -22,7 +22,7 @@ from ._ignored import JOB_OPTIONS, Harmful, refuse_harmful
 from ._later import Atomics
 from ._routing import is_reply_address, router_for
 from ._settings import Settings
-from ._transactions import UNCHOSEN, chosen_connection, send_in, test_connection, transaction_for
+from ._transactions import UNCHOSEN, chosen_connection, may_join, send_in, test_connection, transaction_for
 
 
 class Unroutable(Error):
@@ -144,8 +144,12 @@ def publish(database: Database, settings: Settings, parts: Parts) -> bool:
         hint = "temporary queues have no keys. Send the task to a queue by its name"
         review(database, [Harmful(f"{it} for exchange {exchange!r}", hint) for it in JOB_OPTIONS if it in options])
     elif _tasks.duplicates_current_task(parts, options) and not _ending.current(database.fingerprint):
-        what = f"A running task has sent another to {queues[0]!r} under its own dedup_key, so that one is dropped"
-        database.warn_once(what, "if it is to run next, give it a countdown above zero")
+        # A task's own next run goes with its outcome. In a transaction, it takes the key over as a scheduled job.
+        if (ending := _ending.running(database.fingerprint)) and not (to_log or may_join(settings)):
+            fields = json.loads(_format.encode(parts, options, settings.codec))
+            ending.sends.extend({**fields, "queue": it} for it in queues)
+            return True
+        options["deliver_at"] = datetime.now(timezone.utc).isoformat()
     job = _format.encode(parts, options, settings.codec)
     if queues or not is_notice:
         _send(database, settings, job, queues, log if to_log and not is_notice else None, transactional, parts)

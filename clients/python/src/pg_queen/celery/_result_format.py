@@ -10,8 +10,8 @@ import re
 import zlib
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Iterator, Mapping
-from hashlib import sha256
 from itertools import accumulate
+from math import inf
 from typing import Any
 
 from celery import exceptions, states
@@ -27,12 +27,9 @@ _KNOWN_ERRORS = {
     r"timed out before its worker|WorkerLostError": exceptions.WorkerLostError,
     r"(billiard\.exceptions\.)?TimeLimitExceeded": exceptions.TimeLimitExceeded,
 }
-# The server takes no more. Nobody who names more expects the result to expire.
-_LONGEST_TTL = 100 * 365 * 86400
 # The server's parser has a limited stack.
 _DEEPEST = 2000
 _STRING = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"')
-_NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f]+")
 
 
 def state_of(status: str) -> str:
@@ -46,9 +43,9 @@ def id_of(name: object, kind: str = "") -> str:
 
 
 def ttl_of(setting: str, seconds: Any) -> float | None:
-    if not float(seconds or 0) >= 0:
+    if not (ttl := float(seconds or 0)) >= 0:
         raise exceptions.ImproperlyConfigured(f"{setting} cannot be {seconds!r}: use None to keep results")
-    return max(float(seconds), 0.001) if 0 < float(seconds or 0) <= _LONGEST_TTL else None
+    return ttl if 0 < ttl < inf else None
 
 
 def _is_json(text: str) -> bool:
@@ -135,8 +132,4 @@ def ends_of_signatures(signatures: Iterable[Mapping[str, Any]]) -> Iterator[Writ
 
 
 def member(task_id: object, group_id: object, index: int | None) -> Write:
-    """A task's id can be any text, but a member's name cannot."""
-    name = id_of(task_id)
-    if len(name.encode()) > 255 or not _NAME.fullmatch(name):
-        name = sha256(name.encode()).hexdigest()
-    return {"id": id_of(group_id, "chord"), "member": name, "position": index}
+    return {"id": id_of(group_id, "chord"), "member": id_of(task_id), "position": index}

@@ -81,7 +81,7 @@ def continue_current_task(parts: Parts, broker: str) -> bool:
 
 
 def duplicates_current_task(parts: Parts, options: dict[str, Any]) -> bool:
-    """Will the server drop this job because its sender, which is still running, has the same dedup key?"""
+    """Would the server drop this job because its sender, which is still running, has the same dedup key?"""
     if "dedup_key" not in options or "deliver_at" in options or options.get("on_duplicate", "drop") != "drop":
         return False
     task = get_current_worker_task()
