@@ -106,6 +106,7 @@ def offsets(database):
     session.call("push", "q", '"first"')
     session.sql("BEGIN; SELECT queen.push('q', '0'); SELECT queen.pop('q', 'early'); ROLLBACK")
     session.call("push_batch", "q", '["kept", {"secret": 1}]')
+    session.call("subscribe", "q", "g")
     session.call("pop", "q", "g", 9, auto_ack=True)
     session.sql("""CALL queen.erase('q', containing => '{"secret": 1}')""")
     export = database.queen("export", "q").stdout

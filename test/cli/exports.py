@@ -132,7 +132,9 @@ class RandomQueue:
     def take(self):
         error = self.maybe(*TEXTS)
         if self.kind == "log":
-            rows = self.call("pop", self.name, self.random.choice(self.groups), self.random.randint(1, 4),
+            group = self.random.choice(self.groups)
+            self.call("subscribe", self.name, group)
+            rows = self.call("pop", self.name, group, self.random.randint(1, 4),
                              lease_time="1 h", columns="lease, msg_offset")
             for lease, offset in rows[-1:]:
                 self.random.choice([
@@ -159,7 +161,7 @@ class RandomQueue:
         else:
             self.call("subscribe", self.name, f"late {self.random.randint(1, 3)}",
                       self.random.choice(["latest", "2001-01-01"]), self.maybe("90 min"))
-            self.call("retry_dead", self.name, before="infinity", max_rows=1,
+            self.call("retry_dead", self.name, before="infinity", max_rows=1, out_of_order=True,
                       to_group_only=self.random.random() < 0.7)
 
 

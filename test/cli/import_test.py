@@ -180,7 +180,7 @@ def any_value(database):
                         continue
                     imported += 1
                     session.sql(f"SELECT count(*) FROM queen.{take}", queue)
-                    session.call("retry_dead", queue, since="1970-01-01", to_group_only=False)
+                    session.call("retry_dead", queue, since="1970-01-01", to_group_only=False, out_of_order=True)
                     session.sql("SELECT count(*) FROM queen.export_queue(%s)", queue)
     assert imported > 100
     session.call("fire_timers")

@@ -204,6 +204,7 @@ def show_job(db):
 def show_log(db):
     """show says where each group stands with a message, and what holds up a queue"""
     shop(db)
+    db.sql("SELECT queen.subscribe('orders', 'audit')")
     db.sql("SELECT queen.ack(lease) FROM queen.pop('orders', 'audit', partition => 'customer-7', max_messages => 1)")
 
     def standings(offset):

@@ -21,6 +21,7 @@ function shop(t) {
     SELECT queen.push('orders', '{"ref": "order-4711"}', partition => 'customer-7');
     SELECT queen.push('orders', '{"ref": "order-4712"}', partition => 'customer-8');
     SELECT queen.nack(lease, error => 'no such product') FROM queen.pop('orders', 'billing', partition => 'customer-7');
+    SELECT queen.subscribe('orders', 'audit');
     SELECT queen.ack(lease) FROM queen.pop('orders', 'audit', partition => 'customer-7');`);
 }
 

@@ -118,7 +118,7 @@ def only_class(db):
     attempt(db, "single", "a" * 12, "LookupError: no patient Smithers")
     attempt(db, "spread", "abcdefghijkl", "no patient Smithers")
     equal(labels_of(scrape(db), "queen_job_type_trouble_seconds", "cause"), [("LookupError",)])
-    text = db.queen("metrics").stdout.decode()
+    text = db.queen("metrics", PGOPTIONS="-c queen.failing_after=0").stdout.decode()
     contains(text, 'cause="LookupError"', "queen_queue_trouble_failures{")
     assert "Smithers" not in text
 

@@ -83,7 +83,7 @@ def secrets(db):
         worker = subprocess.Popen(["queen", *name, "work", "mail", "--url=http://127.0.0.1:1/s3cret", "-HA: s3cret",
                                    "--header", "B: s3cret"], env={**os.environ, "PGAPPNAME": "hiding"})
         try:
-            assert until(lambda: db.sql("SELECT FROM pg_stat_activity WHERE application_name = 'hiding' "
+            assert until(lambda: db.sql("SELECT 1 FROM pg_stat_activity WHERE application_name = 'hiding' "
                                         "AND datname = current_database() AND backend_start > %s", started))
             words = Path(f"/proc/{worker.pid}/cmdline").read_bytes()
             assert b"s3cret" not in words and b"work\0mail\0--url=*" in words, words

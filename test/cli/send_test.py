@@ -9,6 +9,7 @@ import signal
 import subprocess
 import tempfile
 import types
+import uuid
 import zlib
 from pathlib import Path
 
@@ -25,7 +26,10 @@ def numbered(count, bad=None):
 
 def arrived(db, kind, columns="(message ->> 'n')::int", queue=None):
     """In the order of each partition, or of the work queue."""
-    source = ("queen.pop(%s, 'g' || md5(random()::text), 100000, max_partitions => 100)" if kind == "log" else
+    group = uuid.uuid4().hex
+    if kind == "log":
+        db.sql("SELECT queen.subscribe(%s, %s)", queue or kind, group)
+    source = (f"queen.pop(%s, '{group}', 100000, max_partitions => 100)" if kind == "log" else
               "(SELECT message_id, CASE WHEN payload IS NULL THEN "
               "coalesce(message, (to_jsonb(m) ->> 'message_text')::jsonb) "
               "END AS message, payload, headers FROM queen.messages m JOIN queen.queues q USING (log_id) "
@@ -353,7 +357,7 @@ def resent(db):
     send("events")
     equal(len(db.rows("ls", "events")), 6)
     contains(db.error("send", "events", "-m", "1", "--dedup-window", "1h", status=2), "--dedup-key")
-    contains(db.error("send", "events", "-m", "1", "--dedup-key=k", "--dedup-window", "40d", status=2), "dedup_window")
+    contains(db.error("send", "events", "-m", "1", "--dedup-key=k", "--dedup-window", "40d"), "dedup_window")
 
 
 @test

@@ -10,6 +10,8 @@ import subprocess
 import tempfile
 import types
 
+import psycopg2
+
 from harness import Pooler, contains, equal, main, test, until
 
 ABSENT = "01a22986-7a10-7c42-8f6e-a3d9e1c24715"
@@ -34,6 +36,7 @@ def kill_jobs(db, *errors, queue="mail", **connection):
 
 def kill_messages(db, *errors, group="billing"):
     """A message of the log "orders" for each error, which is dead for one group and completed by "audit"."""
+    db.sql("SELECT queen.subscribe('orders', %s), queen.subscribe('orders', 'audit')", group)
     for number, error in enumerate(errors):
         db.sql("SELECT queen.push('orders', %s, 'p', '{\"h\": 1}')", json.dumps({"n": number}))
         db.sql("SELECT queen.nack(lease, error => %s, dead => true) FROM queen.pop('orders', %s, 1, 'p')", error, group)
@@ -41,6 +44,7 @@ def kill_messages(db, *errors, group="billing"):
 
 
 def pop(db, group):
+    db.sql("SELECT queen.subscribe('orders', %s)", group)
     return [row[0] for row in db.sql("SELECT message FROM queen.pop('orders', %s, 100, 'p', auto_ack => true)", group)]
 
 
@@ -89,7 +93,10 @@ def cancel_by_id(db):
     equal((job(db, first), job(db, second)), (None, None))
     contains(db.rows("cancel", "mail", running)[0]["outcome"], "may still complete it")
     db.queen("cancel", "mail", running, "--force")
-    equal(db.value("SELECT queen.complete(%s, %s)", running, receipt), False)
+    try:
+        raise AssertionError(db.sql("SELECT queen.complete(%s, %s)", running, receipt))
+    except psycopg2.Error as error:
+        equal(error.pgcode, "QN001")
     contains(db.error("cancel", "mail", "4711", status=2), "4711", "whole message_id")
 
 
@@ -164,6 +171,7 @@ def piped_letters(db):
     equal(count(db, "dead", "mail", ids[1].upper(), ids[1], "--retry"), 1)
     db.sql("SELECT queen.push('orders', '1')")
     for group in "billing", "audit":
+        db.sql("SELECT queen.subscribe('orders', %s)", group)
         db.sql("SELECT queen.nack(lease, error => %s, dead => true) FROM queen.pop('orders', %s)", group, group)
     listed = db.queen("ls", "orders", "--state", "dead", "--error", "billing").stdout
     db.queen("dead", "orders", "-", "--discard", "--yes", input=listed)
@@ -295,7 +303,7 @@ def retry_log(db):
     db.queen("dead", "orders", "--retry", "--group", "billing", "--error", "b")
     equal((pop(db, "billing"), pop(db, "audit")), ([{"n": 0}, {"n": 1}], []))
     contains(db.error("dead", "orders", "--retry", "--all", "--delay", "1h", status=2), "work queue")
-    correction = ["dead", "orders", str(letters[2]["dead_id"]), "--retry", "--message", '"right"']
+    correction = ["dead", "orders", str(letters[2]["dead_id"]), "--retry", "--message", '"right"', "--out-of-order"]
     sql = db.rows(*correction, "--dry-run")[0]["sql"]
     db.queen(*correction)
     equal(db.sql(sql), [])

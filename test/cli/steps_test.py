@@ -243,9 +243,8 @@ def url_results(db):
         withheld, plain = db.rows("work", "sums", "-n", "1", "--url", endpoint.url)
         equal((withheld["outcome"], plain["outcome"]), ("returned", "completed"))
         equal([request.body for request in endpoint.requests[3:]], [b"0"])
-        [(state, attempts, why)] = db.sql("SELECT state, attempts, wait_detail FROM queen.get_job('sums', %s)", id)
-        equal((state, attempts), ("scheduled", 0))
-        contains(why, "--needs")
+        equal(db.sql("SELECT state, attempts FROM queen.get_job('sums', %s)", id), [("scheduled", 0)])
+        contains(withheld["error"], "--needs")
         db.queen("run", "sums", id)
         assert "Queen-Needs" not in post_sum("--needs", "none")[1].headers
         finish_part("json")

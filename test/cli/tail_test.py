@@ -74,7 +74,7 @@ def retried(db):
     """prints a retried event once"""
     def die_and_retry():
         db.sql("SELECT queen.nack(lease, dead => true) FROM queen.pop('log')")
-        db.sql("SELECT queen.retry_dead('log', before => 'infinity')")
+        db.sql("SELECT queen.retry_dead('log', before => 'infinity', out_of_order => true)")
 
     db.sql("SELECT queen.push('log', '1')")
     with Tail(db, "log") as tail:

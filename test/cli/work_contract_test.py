@@ -83,7 +83,8 @@ def standard_retries(db: Database) -> None:
     send(db, 1)
     db.sql("SELECT queen.subscribe('log', 'other')")
     db.queen("configure", "jobs", "retry_delay_max=1min", "worker_timeout=2min", "time_limit=1h")
-    db.queen("work", *BOTH,  "--until-empty", "--", "true")
+    contains(db.error("work", *BOTH, "--until-empty", "--", "true", status=2), "--group default")
+    db.queen("work", *BOTH, "--group", "default", "--until-empty", "--", "true")
     for queue in BOTH:
         db.queen("import", "--queue", f"{queue}2", input=db.queen("export", queue).stdout)
     options = {row["option"]: (row["value"], row["source"]) for row in db.rows("configure", "jobs2")}

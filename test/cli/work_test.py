@@ -434,7 +434,7 @@ def rights(db):
            options=f"-c queen.tenant={shop}")
     equal(sorted(row["outcome"] for row in drain(db, *BOTH, "-g", "billing", "--", *EXIT, **role)),
           ["completed"] * 2 + ["dead"] * 2)
-    contains(db.error("work", "log", "--", "true", **role), "permission denied")
+    contains(db.error("work", "log", "-g", "default", "--", "true", **role), "permission denied")
     with Worker(db, "jobs", "--", "true", **role) as worker:
         worker.wait(lambda: is_waiting(db))
         db.sql("SELECT queen.revoke_consumer('billing', 'jobs')")

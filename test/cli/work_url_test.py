@@ -81,7 +81,7 @@ def statuses(db):
             rows = drain(db, endpoint, *BOTH)
             equal(dead(db), [(queue, status, attempts, f"HTTP status {status}: no \\xff amount \\x00")
                              for queue in BOTH for status, attempts in [(404, 2), (422, 1), (500, 2)]])
-            db.sql("SELECT queen.retry_dead(q, before => 'infinity') FROM unnest(%s) q", BOTH)
+            db.sql("SELECT queen.retry_dead(q, before => 'infinity', out_of_order => true) FROM unnest(%s) q", BOTH)
     assert all(row["error"].startswith("HTTP status") for row in rows)
     equal(len({one.headers["Idempotency-Key"] for one in endpoint.requests}), 10)
 

@@ -425,8 +425,9 @@ refuse_for_log(const Plan &plan, const char *parameter)
 Statement
 ask_out_of_order(Plan &plan)
 {
-	return plan.ask_flag("out_of_order", "Even behind newer messages",
-						 "A consumer that keeps the latest state would overwrite it with an older one.");
+	return plan.ask_flag(
+		"out_of_order", "Even behind newer messages",
+		"That is in the same partition, or with the same dedup key. A newer state may be overwritten.");
 }
 
 /* What queen.retry_dead refuses, a correction must not do either. */
@@ -523,7 +524,7 @@ plan_retry_dead(Plan &plan)
 	const bool is_work = plan.kind() == "work";
 	const bool by_id = plan.parameters.contains("id");
 	const OptionalText delay = is_work ? plan.ask_delay() : std::nullopt;
-	const Statement order = is_work ? Statement() : ask_out_of_order(plan);
+	const Statement order = is_work && by_id ? Statement() : ask_out_of_order(plan);
 
 	if (!is_work)
 		for (const char *parameter : {"delay", "forget"})

@@ -249,7 +249,8 @@ const CommandEntry work_entry({
 	.options =
 		{
 			{"defaults", 0, "VERSION", nullptr},
-			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
+			{"group", 'g', "GROUP",
+			 "consumer group for the log queues (default: default, unless a log has only other groups)"},
 			{"start", 0, "WHERE",
 			 "where a new group begins: earliest, or latest for only the messages to come (default: earliest)"},
 			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},

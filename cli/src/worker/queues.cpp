@@ -29,6 +29,29 @@ kind_of_queue(Connection &connection, const std::string &queue)
 }
 
 bool
+has_only_named_groups(Connection &connection, const std::string &queue)
+{
+	try
+	{
+		return connection
+			.run(Statement("SELECT bool_and(consumer_group <> 'default') IS TRUE FROM ")
+					 .sql(connection.is_proxy() ? Sql("queen_cluster") : Sql("queen"))
+					 .sql(".list_groups(")
+					 .value(queue)
+					 .sql(")"))
+			.value()
+			.boolean();
+	}
+	catch (const Error &error)
+	{
+		/* the declaration says more about a missing right or queue */
+		if (error.sqlstate != "42501" && error.sqlstate != "42704" && error.sqlstate != "42809")
+			throw;
+		return false;
+	}
+}
+
+bool
 has_messages(Connection &connection, QueueKind kind, const Statement &queue, const std::string &group)
 {
 	Statement call("SELECT EXISTS (SELECT FROM ");

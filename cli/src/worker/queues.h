@@ -19,6 +19,9 @@ enum class QueueKind
 /* It also works on a proxy. */
 QueueKind kind_of_queue(Connection &connection, const std::string &queue);
 
+/* Does the log have groups, of those that the role may see, but none called "default"? It also works on a proxy. */
+bool has_only_named_groups(Connection &connection, const std::string &queue);
+
 /* Is anything ready, running, postponed or waiting for a retry? It reads the whole queue, which is from routed_queue. */
 bool has_messages(Connection &connection, QueueKind kind, const Statement &queue, const std::string &group);
 

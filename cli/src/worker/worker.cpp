@@ -68,6 +68,10 @@ check_queues(Connection &connection, const WorkerOptions &options, Log &log)
 		all_are_work &= kind == QueueKind::work;
 		if (kind == QueueKind::unknown)
 			log.warn(fmt::format("queue \"{}\" does not exist yet", queue));
+		if (kind == QueueKind::log && !options.group && has_only_named_groups(connection, queue))
+			throw UsageError(
+				fmt::format("queue \"{}\" has consumer groups, but none is called \"default\"", queue),
+				"Name one with --group. A new one, also with --group default, gets all retained messages.");
 	}
 	if (options.group && all_are_work)
 		throw UsageError(
