@@ -8,7 +8,7 @@ from typing import Any, FrozenSet, List, NamedTuple, Optional, Tuple
 
 import psycopg2
 
-from common import QUEUE, connect
+from common import GROUPS, QUEUE, connect
 from events import NO_KEY, Event, InputError, Source
 from partition import MOST_PARTITIONS, SHARED_PARTITIONS
 
@@ -85,6 +85,7 @@ def prepare(source: Source) -> Plan:
     cursor = connection.cursor()
     cursor.execute((Path(__file__).parent / "schema.sql").read_text())
     cursor.execute("SELECT queen.create_queue(%s, options => %s)", (QUEUE, '{"retry_delay": 0.3, "max_deliveries": 5}'))
+    cursor.execute("SELECT queen.subscribe(%s, name) FROM unnest(%s) name", (QUEUE, list(GROUPS)))
     cursor.execute("SELECT queen.declare_handler(%s, 'demo.archive_events(queen.message[])', 'archive', %s)",
                    (QUEUE, '{"max_messages": 500}'))
     connection.commit()
