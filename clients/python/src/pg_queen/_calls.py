@@ -446,8 +446,10 @@ def enqueue_outbox(
     deliver_at: datetime | None = None,
     key: str | None = None,
     dedup_key: str | None = None,
+    dedup_window: Duration | None = None,
     on_duplicate: OnDuplicate = "drop",
     ttl: Duration | None = None,
+    max_attempts: int | None = None,
     headers: Headers | None = None,
     type: str | None = None,
     codec: CodecOption = DEFAULT,
@@ -458,11 +460,12 @@ def enqueue_outbox(
     return Call(
         "SELECT queen_cluster.enqueue_outbox(%s::text, %s::text::jsonb, headers => %s::text::jsonb, key => %s::text,"
         " dedup_key => %s::text, priority => %s::text, on_duplicate => %s::text, ttl => %s::text::interval,"
-        " delay => %s::text::interval, deliver_at => %s::text::timestamptz)::text",
+        " delay => %s::text::interval, deliver_at => %s::text::timestamptz, max_attempts => %s::text::integer,"
+        " dedup_window => %s::text::interval)::text",
         [
             *(to_name(queue), _outbox_message(message, codec), to_headers(with_trace(headers)), to_name(key)),
             *(to_name(dedup_key), _priority(priority), _on_duplicate(on_duplicate), interval(ttl)),
-            *(interval(delay), timestamp(deliver_at)),
+            *(interval(delay), timestamp(deliver_at), _attempts(max_attempts), interval(dedup_window)),
         ],
         _nothing,
         route=("outbox", ()),
