@@ -238,12 +238,16 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
                       "SELECT message FROM outbox", "INSERT INTO outbox (role) VALUES ('postgres')",
                       "SELECT queen_proxy.move_buckets(0, 1, '{1}', '0')"):
         check(f"a producer may not {statement}", shop.sqlstate(statement), "42501")
+    calls = ("SELECT pop('mine')", "CALL wait('mine', 'g', '0')", "SELECT list_groups('mine')")
+    check("a role that may choose its tenant must, and no node is blamed",
+          ([api.sqlstate(call) for call in calls], api.connection.notices), (["55000"] * 3, []))
+    api.rows("SET queen.tenant = '00000000-0000-0000-0000-000000000000'")
     check("a consumer may not wait for other queues", api.sqlstate("CALL wait('q', 'g', '0')"), "42501")
-    p.rows("SELECT grant_consumer('nobody')")
+    p.rows("SELECT grant_consumer('nobody'), subscribe('half', 'free')")
     check("unless its grant has no limit",
           [proxy.proxy("nobody").sqlstate(s) for s in ("CALL wait('q', 'g', '0')", "SELECT pop('half', 'free')")],
           ["00000"] * 2)
-    for function in ("confirm_group", "confirmed_group", "read_group"):
+    for function in ("confirm_group", "confirmed_group", "read_group", "has_other_groups"):
         check(f"{function} holds a consumer to its queues",
               api.sqlstate(f"SELECT queen_node.{function}('q', 'other')"), "42501")
     shop.rows("SELECT push_outbox('other', '2'), push_outbox('mine', '1')")

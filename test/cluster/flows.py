@@ -6,6 +6,7 @@ from servers import Background, Server, Session, Site, check, join, run_test, un
 
 FLOW = "SELECT message_id FROM enqueue_flow(%s)"
 MOVE = "SELECT queen_proxy.move_buckets(%s, %s, ARRAY[bucket(%s)], '1 h')"
+MISSING_OK = '{"missing_ok": true}'
 STEPS = "SELECT step, state FROM list_steps(%s, %s)"
 
 
@@ -56,7 +57,9 @@ def calls(proxy: Server, nodes: list[Session], queues: list[str]) -> None:
     worker.rows("SELECT complete(%s, %s)", *take(worker, "parts"))
     worker.rows("SELECT await_step(%s, %s, 'ok', '1 h')", *take(worker, b))
     check("list_steps", web.rows(STEPS, b, last), nodes[1].rows(STEPS.replace("list", "queen.list"), b, last))
-    check("signal_job", [web.value("SELECT signal_job(%s, %s, 'ok')", queue, last) for queue in (b, b, a)],
+    check("a signal for no job", web.sqlstate("SELECT signal_job(%s, %s, 'ok')", a, last), "42704")
+    check("signal_job", [web.value("SELECT signal_job(%s, %s, 'ok', options => %s)", queue, last, options)
+                         for queue, options in ((b, None), (b, None), (a, MISSING_OK))],
           ["signalled", "too_late", "absent"])
     job = take(worker, b)
     check("load_steps", worker.value("SELECT load_steps(%s, %s) -> 'woken_by' ->> 'step'", *job), "ok")
@@ -73,8 +76,9 @@ def calls(proxy: Server, nodes: list[Session], queues: list[str]) -> None:
 def by_key(p: Session, queues: list[str]) -> None:
     for queue in queues:
         p.rows("SELECT enqueue(%s, '1', dedup_key => 'order')", queue)
-        check("signal_by_key", [p.value("SELECT signal_by_key(%s, %s, 'ok')", queue, it) for it in ("order", "other")],
-              ["signalled", "absent"])
+        check("signal_by_key", [p.value("SELECT signal_by_key(%s, %s, 'ok', options => %s)", queue, key, options)
+                                for key, options in (("order", None), ("other", MISSING_OK))], ["signalled", "absent"])
+        check("for no job", p.sqlstate("SELECT signal_by_key(%s, 'other', 'ok')", queue), "42704")
         job = take(p, queue)
         p.rows("""SELECT save_step(%s, %s, 'ship', NULL, '{"failure": 1}')""", *job)
         p.rows("SELECT fail(%s, %s)", *job)

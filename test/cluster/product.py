@@ -177,6 +177,8 @@ def statistics(proxy: Server, nodes: list[Session]) -> None:
     for session in (proxy.session(), *nodes):
         session.rows("GRANT SET ON PARAMETER queen.tenant TO admin")
     check("but only those of its tenant", admin.rows("SET LOCAL queen.tenant = %s; " + holders, TENANT), [])
+    for session in (proxy.session(), *nodes):
+        session.rows("REVOKE SET ON PARAMETER queen.tenant FROM admin")
     check("sum_queue_stats", admin.rows("SELECT queues, messages FROM sum_queue_stats()"),
           admin.rows("SELECT count(*), sum(messages) FROM list_queue_stats()"))
     admin.rows("""SELECT configure('stat:b', '{"max_in_flight": 1}'); SELECT push('stuck', '1');
