@@ -321,7 +321,7 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
            servers[2].session().value("SELECT lag FROM queen.list_groups('held')")), ("08", 0))
     check("so does complete_batch",
           (p.sqlstate("SELECT complete_batch(%s::uuid[], %s::uuid[])", *map(list, zip(*jobs)))[:2],
-           [p.value("SELECT complete(%s, %s)", *job) for job in jobs if job[1][-2:] != "01"]), ("08", [False] * 2))
+           [p.sqlstate("SELECT complete(%s, %s)", *job) for job in jobs if job[1][-2:] != "01"]), ("08", ["QN001"] * 2))
     for function in ("get_job", "run_job", "cancel_job"):
         check(f"{function} finds jobs on the other nodes, and does not call a job of this one absent",
               [p.sqlstate(f"SELECT {function}('found', %s)", job)[:2] for job in ids], ["00", "08", "00"])

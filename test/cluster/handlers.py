@@ -59,7 +59,10 @@ def declarations(p: Session, ann: Session, nodes: list[Session]) -> None:
 def new_node(p: Session, server: Server, nodes: list[Session]) -> None:
     p.rows("SELECT add_node(2, %s)", server.dsn)
     check("a node without buckets needs no handlers", p.rows(PROBLEMS), [])
-    p.rows("SELECT declare_handler('other', 'jsonb_typeof(jsonb)')")
+    declare = "SELECT declare_handler('other', 'jsonb_typeof(jsonb)')"
+    check("a handler without a group creates no further one", p.sqlstate(declare), "42704")
+    p.rows("SELECT unsubscribe('other', consumer_group) FROM list_groups('other')")
+    p.rows(declare)
     check("it does not take a log for a work queue", nodes[2].column("SELECT kind FROM queen.queues"), ["log"])
     p.rows("CALL rebalance(1024)")
     check("rebalance warns of a missing function", "shop.act(jsonb) does not exist" in "".join(p.connection.notices))

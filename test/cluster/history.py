@@ -74,7 +74,7 @@ class History:
         for number, job, _ in jobs:
             self.job_ids[number].add(job)
         for number, job, receipt in jobs:
-            if session.value("SELECT complete(%s, %s)", job, receipt):
+            if session.value("SELECT complete_batch(ARRAY[%s::uuid], ARRAY[%s::uuid])", job, receipt):
                 self.completions[number] += 1
 
     def await_traffic(self, keys: list[str]) -> None:

@@ -31,7 +31,7 @@ def fill(p: Session) -> None:
         SELECT queen_cluster.pause_cron('q', n::text) FROM generate_series(1, 20, 2) n;
         SELECT queen_cluster.create_queue('slow', 'work', '{"max_in_flight": 1}');
         SELECT queen_cluster.configure_key('slow', k, '{"max_in_flight_per_key": 0}') FROM unnest('{a, b}'::text[]) k;
-        SELECT queen_cluster.subscribe('q', 'late', 'latest');
+        SELECT queen_cluster.subscribe('q', 'late', 'latest'), queen_cluster.subscribe('q', 'g');
         SELECT queen_cluster.nack(lease, dead => true)
         FROM generate_series(1, 20) n, queen_cluster.pop('q', 'g', 1, n::text);
         SELECT queen_cluster.push('big', to_jsonb(n || (SELECT string_agg(md5(i::text), '')
@@ -92,6 +92,7 @@ def leases_and_transactions(proxy: Server, p: Session, nodes: list[Server]) -> N
     check("an open push holds a move off", mover.sqlstate(move, source, 1 - source, "0"), "55P03")
     node.rows("COMMIT")
     lease = p.value("SELECT lease FROM queen_cluster.pop('l', lease_time => '1h')")
+    p.rows("SELECT queen_cluster.subscribe('l', 'other')")
     running = draining()
     p.rows("SELECT pg_cancel_backend(%s)", mover.pid)
     check("a cancelled move is undone", (running.result(), node.rows("TABLE queen_node.departure")), ("57014", []))

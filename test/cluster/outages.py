@@ -69,6 +69,7 @@ def hung(c: Cluster) -> None:
         c.eventually("SELECT enqueue('jobs', '1') FROM generate_series(1, 20)")
         c.p.rows("SELECT push_outbox('q', '3', %s), push_outbox('q', '2', %s)", c.bad, c.good)
         until("the outbox", lambda: c.p.rows("SELECT message, last_error ~ 'node 1' FROM outbox") == [(3, True)])
+        c.eventually("SELECT subscribe('q', 'other')")
         c.eventually("SELECT 1 / count(*) FROM pop('q', 'other', lease_time => '1s')")
         until("list_nodes", lambda: c.p.column("SELECT state FROM list_nodes()") == ["up", "away"])
     c.recover()

@@ -16,6 +16,7 @@ def values(proxy: Server, keys: list[str]) -> None:
     check("values keep their form", p.rows("""SELECT partition, messages::jsonb[]::text[], encode(payloads[2], 'hex')
         FROM pop_many('v')"""), [("2[-", texts, "003bff")])
     p.rows("SELECT push_batch('v', '[1, 1, null, 1]', 'a', '[{}, null, {\"h\": 1}, null]')")
+    p.rows("SELECT subscribe('v', 'g')")
     columns = "partition, msg_offset, message_id, message::text, payload, headers, enqueued_at"
     check("also where rows repeat them",
           p.rows(f"SELECT {columns} FROM pop('v', 'g', 9, 'a')"), p.rows(f"SELECT {columns} FROM peek('v', 'a')"))

@@ -48,7 +48,7 @@ def complete_lists(p: Session) -> None:
     for call in ("list_timers('slips'{})", "list_messages('slips'{})", "list_partitions('slips'{})",
                  "list_jobs('slipped jobs'{})"):
         check(f"{call.format('')} is complete unless it has max_rows",
-              [p.value("SELECT count(*) FROM " + call.format(limit)) for limit in ("", ", max_rows => 100")], [101, 100])
+              [len(p.rows("SELECT FROM " + call.format(limit))) for limit in ("", ", max_rows => 100")], [101, 100])
     p.rows("SELECT drop_queue('slips'), drop_queue('slipped jobs')")
 
 

@@ -275,7 +275,7 @@ def bad_input(p: Session) -> None:
             f"SELECT delete_dead('listed', 'a', key => {NOTHING.format('text')})": "22004",
             f"SELECT retry_dead('listed', 'a', max_rows => {NOTHING.format('integer')})": "22004",
             f"SELECT cancel_jobs('steer', 'ready', {NOTHING.format('text')})": "22004",
-            f"SELECT throughput({NOTHING.format('text')})": "22004",
+            f"SELECT throughput({NOTHING.format('text')})": "00000",
             f"SELECT complete_batch({some}, {some}, '{{1, 2}}')": "22023",
             f"SELECT complete_batch({some}, {some})": "00000",
             f"SELECT dequeue_any('{{}}', message_ids => {some})": "22004", "SELECT dequeue_any('{}')": "00000",

@@ -8,7 +8,8 @@ def workers(p: Session, own: Session, nodes: list[Session], keys: list[str]) -> 
     """The role of "own" may use the queues whose names begin so. keys has a partition of each node."""
     rule = {"queue": "own.tasks", "name": "app:yearly", "cron": "@yearly"}
     declaration = json.dumps({"sources": [{"queue": "own.tasks"}, {"queue": "own.events", "group": "g"}],
-                              "defaults": "standard", "cron": {"prefix": "app:", "rules": [rule]}})
+                              "defaults": {"log": {"max_deliveries": 9}},
+                              "cron": {"prefix": "app:", "rules": [rule]}})
     results = [own.value("SELECT worker_declare(NULL, %s)", declaration)]
     results += [node.value("SELECT queen.worker_declare(md5('')::uuid, %s, %s)", declaration, '{"on_node": true}')
                 for node in nodes]
