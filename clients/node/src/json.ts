@@ -38,6 +38,9 @@ const MARK = randomUUID();
 const MARKED = new RegExp(`"${MARK}([^"]+)"`, 'g');
 /** A float keeps 15 digits, and all integers below 9e15. This may also match within a string. */
 const LONG_NUMBER = /(?:^|[:,[\s])(-?(?:\d[\d.]{16}|9\d{15}|\d[\d.]{0,15}[eE])[\d.eE+-]*)/g;
+/** Each number that a float would change matches one of these. Spelt out, they let the search skip ahead. */
+const MANY_DIGITS = new RegExp(`${'[\\d.]'.repeat(16)}[\\d.eE]|9${'\\d'.repeat(15)}`);
+const LARGE_EXPONENT = /[eE][+-]?\d\d\d+(?:[,\]}\s]|$)/;
 const TOKEN = /\\.|"|-?\d[\d.eE+-]*/g;
 
 /** The same text for all spellings of a magnitude. */
@@ -56,6 +59,7 @@ export function fitsFloat(number: string): boolean {
 }
 
 function mayLoseDigits(text: string): boolean {
+  if (!MANY_DIGITS.test(text) && !LARGE_EXPONENT.test(text)) return false;
   LONG_NUMBER.lastIndex = 0;
   for (let match; (match = LONG_NUMBER.exec(text));) if (!fitsFloat(match[1] as string)) return true;
   return false;

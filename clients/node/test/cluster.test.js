@@ -473,8 +473,12 @@ test('a tenant that the role has only on the proxy holds on the nodes', async (t
 test("complete and ack take one statement on the application's own connection to the node", async (t) => {
   const [cluster, [queue, log], calls] = [createCluster(t), await names(), []];
   const settle = (method) => async (delivery) => {
-    const on = (node) => connected(asShop(ports[node]),
-      (client) => delivery[method]({ query: (query) => calls.push(method) && client.query(query) }));
+    const on = (node) => connected(asShop(ports[node]), async (client) => {
+      const send = client.query.bind(client);
+      await send('BEGIN');
+      await delivery[method](Object.assign(client, { query: (query) => calls.push(method) && send(query) }));
+      await send('COMMIT');
+    });
     await assert.rejects(on(1 - delivery.node.number), /is not on node/);
     calls.push(await on(delivery.node.number) ?? 'done');
   };

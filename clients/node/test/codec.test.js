@@ -69,7 +69,9 @@ for (const [kind, own] of [['a synchronous', codec], ['an asynchronous', remote]
 }
 
 test('what cannot be decoded is a dead letter at once, harms nothing else, and runs with its key', async (t) => {
-  const [queue, log, other] = [await workQueue(), await logQueue(), aes()];
+  const [queue, log, other] = [
+    await workQueue({ encrypted: false }), await logQueue({ encrypted: false, max_deliveries: 1 }), aes(),
+  ];
   const bad = [
     envelope('"late"', other), { ...envelope('1'), queen_codec: 'aes2' }, { queen_codec: 'aes', bytes: '***' },
     envelope('hunter2'), envelope(Buffer.from([34, 255, 34])),

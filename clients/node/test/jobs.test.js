@@ -240,7 +240,7 @@ test('an outcome that comes too late is reported', async (t) => {
 });
 
 test('a job that another transaction has locked holds up no others', async (t) => {
-  const queue = await workQueue();
+  const queue = await workQueue({ retry_delay: '1 h' });
   const release = gate();
   let transaction;
   await createWorker(t).work(queue, async (job) => {
@@ -255,7 +255,7 @@ test('a job that another transaction has locked holds up no others', async (t) =
   await reaches(queue, await queen.enqueue(queue, 'after'), 'completed');
   release.open();
   await transaction;
-  assert.equal((await reaches(queue, id, 'completed')).attempts, 1);
+  assert.equal((await reaches(queue, id, 'retrying')).attempts, 1);
 });
 
 test('a timeout fails the attempt, and frees the slot of a handler that never ends', async (t) => {
@@ -284,7 +284,7 @@ test('middleware wraps each call, outermost first, and can fail it', async (t) =
   assert.equal((await reaches(queue, refused, 'dead')).lastError, 'refused');
 });
 
-test('a worker declares retries for days, below what the application and an admin have chosen', async (t) => {
+test('jobs get retries for days, below what the application and an admin have chosen', async (t) => {
   const [plain, log, declared, given] = range(4).map(() => unique());
   const configured = await workQueue({ max_delivery_attempts: 2 });
   await queen.declareQueue(declared, 'work', { max_delivery_attempts: 3 });
@@ -294,8 +294,7 @@ test('a worker declares retries for days, below what the application and an admi
   const options = await Promise.all([plain, declared, given, configured].map(optionsOf));
   assert.deepEqual(options.map((own) => own.max_delivery_attempts), [25, 3, 4, 2]);
   assert.deepEqual(options.map((own) => own.retry_delay_max), Array(4).fill('1 day'));
-  // In a log they are the group's own.
-  assert.equal((await optionsOf(log)).max_deliveries, 5);
+  assert.equal((await optionsOf(log)).max_deliveries, 'unlimited');
 });
 
 test("the application's retry delay may lie outside the worker's range of delays", async (t) => {
