@@ -38,7 +38,7 @@ sub reached
 # Procedures cannot run in any of the places, and the results of the others are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
 my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'wait_job', 'wait_results', 'worker_wait', 'run_handlers', 'list_rights', 'hotlist_reseed', 'idempotency_key',
-	'step_key', 'job_type', 'job_arguments', 'error_cause', 'has_right', 'check_lease')});
+	'optional', 'step_key', 'job_type', 'job_arguments', 'error_cause', 'has_right', 'check_lease')});
 my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected
@@ -90,6 +90,7 @@ SKIP:
 
 	# the lock keeps a probe from meeting the rows that another has locked
 	$sql->('CREATE EXTENSION pg_cron; ALTER ROLE api SET queen.max_queues = 1;'
+		  . q{ALTER ROLE api SET queen.tenant = '00000000-0000-0000-0000-000000000000';}
 		  . $schedule->('limited', 'api', "SELECT queen.create_queue('one too many')")
 		  . join '', map { $schedule->("job$_", $jobs[$_][0], "SELECT pg_advisory_xact_lock(1); SET test.probe = 'job$_'; SELECT $jobs[$_][1]()") } 0 .. $#jobs);
 	$observer->quit;
@@ -101,7 +102,7 @@ SKIP:
 		FROM cron.job_run_details WHERE username = 'api' AND status IN ('succeeded', 'failed') AND start_time > pg_postmaster_start_time()}, 'the jobs');
 	is(reached("job$_"), expected($jobs[$_][2]), "pg_cron job of $jobs[$_][0], $jobs[$_][1](): $jobs[$_][2]") foreach 0 .. $#jobs;
 	like($sql->("SELECT return_message FROM cron.job_run_details WHERE username = 'api'"), qr/maximum number of queues/, 'the limits of a role hold in its jobs');
-	$sql->('ALTER ROLE api RESET queen.max_queues');
+	$sql->('ALTER ROLE api RESET ALL');
 }
 
 my $pooler;
@@ -109,7 +110,7 @@ END { local $?; $pooler->kill_kill if $pooler }
 
 SKIP:
 {
-	skip 'not available: pgbouncer', 7 unless $ENV{QUEEN_PGBOUNCER};
+	skip 'not available: pgbouncer', 8 unless $ENV{QUEEN_PGBOUNCER};
 	my $dir = PostgreSQL::Test::Utils::tempdir_short;
 	my ($host, $port) = ($node->host, $node->port);
 	my $set = sub { return "SELECT FROM set_config('queen.tenant', (SELECT tenant::text FROM tenants WHERE name = '$_[0]'), true);" };
@@ -131,7 +132,7 @@ SKIP:
 	$pooler = IPC::Run::start([ $ENV{QUEEN_PGBOUNCER}, '-q', "$dir/ini" ]);
 	wait_until(sub { run_log([ 'pg_isready', '-h', $dir, '-p', $port, '-U', 'ta', '-d', 'postgres' ]) }, 'pgbouncer');
 	my @clients = ([ 'ta', '', 'probe', 'A' ], [ 'tb', '', 'probe', 'B' ], [ 'api', 'A', 'probe', 'A' ], [ 'api', 'B', 'probe', 'B' ],
-		[ 'api', 'B', 'definer', 'A' ], [ 'api', '', 'probe', 'nil' ]);
+		[ 'api', 'B', 'definer', 'A' ], [ 'api', 'nil', 'probe', 'nil' ]);
 	while (my ($i, $client) = each @clients)
 	{
 		my ($role, $chosen, $function, $tenant) = @$client;
@@ -141,6 +142,8 @@ SKIP:
 		$backends{ $pid + 0 } = 1 if $role eq 'api';
 		is(reached("pooled$i"), expected($tenant), "pgbouncer, $role sets '$chosen', $function(): $tenant");
 	}
+	my (undef, undef, $error) = $node->psql('postgres', 'SELECT queen.describe_queues()', connstr => "host=$dir port=$port dbname=postgres user=api");
+	like($error, qr/queen.tenant is not set/, 'pgbouncer, api sets none: it gets neither the last one nor the default');
 	is(scalar keys %backends, 1, 'the clients of api shared one connection');
 }
 

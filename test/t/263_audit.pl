@@ -46,7 +46,7 @@ foreach my $case (
 	[ "SELECT queen.cancel_prefix('l', 't')", 'cancelled timers of queue "l"', ', count 7' ],
 	[ "SELECT queen.seek_to_end('l', 'g')", 'moved consumer group "g" past messages of queue "l"' ],
 	[ "SELECT queen.seek('l', 'h', 3, 'Default')", 'moved consumer group "h" past messages of queue "l"' ],
-	[ "SELECT queen.unsubscribe(NULL, 'h')", 'removed consumer group "h" of queue "l"' ],
+	[ "SELECT queen.unsubscribe(queen.optional(NULL), 'h')", 'removed consumer group "h" of queue "l"' ],
 	[ q{SELECT queen.configure('l', '{}'), queen.configure('l', '{"retention": "1 h"}')}, 'lowered retention to 01:00:00 for queue "l"' ],
 	[ q{SELECT queen.configure('w', '{"keep_finished": null}')}, 'lowered keep_finished to 00:00:00 for queue "w"' ],
 	[ q{SELECT queen.configure('w', '{"on_expiry": "delete"}')}, 'stopped keeping expired jobs of queue "w"' ],
