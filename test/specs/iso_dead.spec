@@ -21,9 +21,9 @@ teardown { CALL queen_test_reset(); }
 
 session s1
 step begin1		{ BEGIN; }
-step redrive1	{ SELECT queen.retry_dead('q', before => 'infinity'); }
-step one1		{ SELECT queen.retry_dead('q', before => 'infinity', max_rows => 1); }
-step some1		{ SELECT queen.retry_dead('q', matching => '$ == 3 || $ == 1'); }
+step redrive1	{ SELECT queen.retry_dead('q', before => 'infinity', out_of_order => true); }
+step one1		{ SELECT queen.retry_dead('q', before => 'infinity', max_rows => 1, out_of_order => true); }
+step some1		{ SELECT queen.retry_dead('q', matching => '$ == 3 || $ == 1', out_of_order => true); }
 step purge1		{ SELECT queen.delete_dead('q', before => 'infinity'); }
 step save1		{ SAVEPOINT s; }
 step back1		{ ROLLBACK TO s; }
@@ -33,8 +33,8 @@ step rollback1	{ ROLLBACK; }
 
 session s2
 step begin2		{ BEGIN; }
-step redrive2	{ SELECT queen.retry_dead('q', before => 'infinity'); }
-step some2		{ SELECT queen.retry_dead('q', matching => '$ == 1 || $ == 3'); }
+step redrive2	{ SELECT queen.retry_dead('q', before => 'infinity', out_of_order => true); }
+step some2		{ SELECT queen.retry_dead('q', matching => '$ == 1 || $ == 3', out_of_order => true); }
 step purge2		{ SELECT queen.delete_dead('q', before => 'infinity'); }
 step die2		{ SELECT queen.nack(lease, dead => true) FROM queen.pop('q'); }
 step drop2		{ SELECT queen.drop_queue('q'); }

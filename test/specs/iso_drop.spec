@@ -44,6 +44,7 @@ teardown		{ RESET lock_timeout; }
 session s3
 step hold3	{ BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1 AS snapshot; }
 step first3	{ BEGIN; SELECT message FROM queen.pop('q', 'other', partition => 'a'); }
+step other3	{ SELECT queen.subscribe('q', 'other'); }
 step end3	{ COMMIT; }
 step push3	{ SELECT count(queen.push('q', '"s3"', partition => p)) FROM unnest(ARRAY['a', 'b']) p; }
 step drop3	{ SELECT queen.drop_queue('q'); }
@@ -117,8 +118,8 @@ permutation hold3 purge2 maintain left end3 maintain left
 permutation begin drop2 ack end look maintain left
 permutation begin purge2 ack end maintain left pop
 # … or its first contact, and cleaners come before it has ended: what it has written goes with it
-permutation begin2 drop2 first3 commit2 maintain end3 maintain left
-permutation begin2 purge2 first3 commit2 maintain end3 maintain left
+permutation other3 begin2 drop2 first3 commit2 maintain end3 maintain left
+permutation other3 begin2 purge2 first3 commit2 maintain end3 maintain left
 # … while a group that was unsubscribed before has cursors there: two cleaners are at them, and the first is not through
 permutation pop unsub begin2 drop2 first3 commit2 maintain end3 maintain left
 permutation pop unsub begin2 purge2 first3 commit2 maintain end3 maintain left

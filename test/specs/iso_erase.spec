@@ -15,7 +15,7 @@ step begin1		{ BEGIN; }
 step cursor1	{ SELECT queen.release(lease) FROM queen.pop('q'); }
 step bury1		{ SELECT queen.nack(lease, dead => true) FROM queen.pop('q'); }
 step retry1		{ SELECT queen.nack(lease, delay => '1 day', error => 'x') FROM queen.pop('q'); }
-step redrive1	{ SELECT queen.retry_dead('q', before => 'infinity'); }
+step redrive1	{ SELECT queen.retry_dead('q', before => 'infinity', out_of_order => true); }
 step timer1		{ SELECT verdict FROM queen.schedule('new', 'k', '"x"', now() - interval '1 min'); }
 step fire1		{ SELECT queen.fire_timers(); }
 step take1		{ SELECT message FROM queen.dequeue('w'); }
@@ -32,7 +32,7 @@ step pop2		{ SELECT msg_offset, message FROM queen.pop('q', max_messages => 10, 
 
 session s3
 setup			{ SET queen.flush_timeout = 1; SET client_min_messages = warning; }
-step redrive3	{ SELECT queen.retry_dead('q', before => 'infinity'); }
+step redrive3	{ SELECT queen.retry_dead('q', before => 'infinity', out_of_order => true); }
 step push3		{ DO $$ BEGIN PERFORM queen.push('q', '"c"'); END $$; }
 step peek3		{ SELECT msg_offset, message FROM queen.peek('q'); }
 step end3		{ SELECT queen.seek_to_end('q', 'default'); }

@@ -39,6 +39,7 @@ step begin3	{ BEGIN; }
 step pop3	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'known', partition => 'p'); }
 step new3	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'new', partition => 'p'); }
 step repop3	{ SELECT msg_offset, message, attempt - counted() AS attempt FROM queen.pop('q', 'known', partition => 'p'); }
+step alone3	{ SELECT queen.unsubscribe('q', 'known'); }
 step commit3	{ COMMIT; }
 step rows
 {
@@ -53,6 +54,6 @@ permutation begin1 auto1 auto2 commit1 auto2 rows
 permutation begin1 auto1 auto2 rollback1 reauto2 reauto2 rows
 # the second loses to the first, and is itself the first for the third after a rollback
 permutation begin1 begin3 pop1 pop3 rollback1 repop3 pop2 commit3 pop2 rows
-# a new group: others of it get what the first has not taken, and the group stays when that rolls back
-permutation begin1 new1 new2 newx2 new3 commit1 new2 newx2 rows
-permutation begin1 new1 new2 newx2 rollback1 renew2 newx2 rows
+# a log's first group: others of it get what the first has not taken, and the group stays when that rolls back
+permutation alone3 begin1 new1 new2 newx2 new3 commit1 new2 newx2 rows
+permutation alone3 begin1 new1 new2 newx2 rollback1 renew2 newx2 rows

@@ -5,6 +5,7 @@ setup
 {
 	CREATE EXTENSION IF NOT EXISTS queen;
 	CREATE EXTENSION IF NOT EXISTS queen_test;
+	SELECT queen.subscribe('q', 'late'), queen.subscribe('q', 'fresh');
 	SELECT count(queen.push('q', '0'));
 }
 setup { SELECT count(*) FROM queen.pop('q', 'late', auto_ack => true); }

@@ -7,6 +7,7 @@ setup
 	-- a preloaded queen counts a delivery that was rolled back
 	CREATE FUNCTION counted() RETURNS int RETURN (current_setting('shared_preload_libraries') ~ 'queen')::int;
 	DO $$ BEGIN PERFORM queen.create_queue('q', options => jsonb_build_object('retry_delay', 0, 'lease_time', '1 h')); END $$;
+	DO $$ BEGIN PERFORM queen.subscribe('q', 'g'), queen.subscribe('q', 'other'); END $$;
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(1, 4) n;
 }
 # the group and its cursor are there

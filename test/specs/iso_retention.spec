@@ -34,7 +34,7 @@ session s2
 setup			{ SET client_min_messages = error; }
 step push2		{ SELECT queen.push('q', '"s2"', partition => 'a') IS NOT NULL AS pushed; }
 step begin2		{ BEGIN; }
-step seek2		{ SELECT queen.seek('q', 'g', 0); }
+step seek2		{ SELECT queen.seek('q', 'g', 0, allow_gap => true); }
 step sub2		{ SELECT queen.subscribe('q', 'h'); }
 step since2		{ SELECT queen.subscribe('q', 'h', (clock_timestamp() - interval '1 h')::text); }
 step latest2	{ SELECT queen.subscribe('q', 'h', 'latest'); }

@@ -23,7 +23,7 @@ step begin1	{ BEGIN; }
 step pop1	{ WITH m AS MATERIALIZED (SELECT * FROM queen.pop('q', 'g', 2)), l AS (INSERT INTO leases SELECT DISTINCT lease FROM m) SELECT msg_offset, attempt FROM m; }
 step ack1	{ SELECT ack(); }
 step turns1	{ SELECT count(queen.release(m.lease)) FROM generate_series(1, 40) n, queen.pop('q', 'g', 1 + 0 * n) m; }
-step all1	{ SELECT queen.seek('q', 'g', 1); }
+step all1	{ SELECT queen.seek_to_end('q', 'g'); }
 step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
 
@@ -53,12 +53,12 @@ step high	{ SELECT queen.push('q', '"high"') IS NOT NULL AS pushed; }
 
 session reader
 step end	{ SELECT queen.seek_to_end('q', 'g'); }
-step far	{ SELECT queen.seek('q', 'g', 1000); }
-step behind	{ SELECT queen.seek('q', 'g', 4); }
+step far	{ SELECT queen.seek('q', 'g', 1000, 'Default'); }
+step behind	{ SELECT queen.seek('q', 'g', 4, 'Default'); }
 step late	{ SELECT queen.seek_to_time('q', 'g', 'infinity'); }
 step highest	{ SELECT queen.seek_to_time('q', 'g', (SELECT max(created_at) FROM queen.log_segments)); }
 # another group has passed all that there is
-step other	{ SELECT count(*) FROM queen.pop('q', 'other', 10, auto_ack => true); }
+step other	{ DO $$ BEGIN PERFORM queen.subscribe('q', 'other'); END $$; SELECT count(*) FROM queen.pop('q', 'other', 10, auto_ack => true); }
 step row	{ SELECT name, committed, lease IS NOT NULL AS leased FROM queen.log_cursors JOIN queen.log_groups USING (group_id) ORDER BY 1; }
 step pop	{ SELECT msg_offset, message, attempt FROM queen.pop('q', 'g', 10, auto_ack => true); }
 

@@ -30,7 +30,7 @@ session s1
 step begin1	{ BEGIN; }
 step pop1	{ WITH m AS MATERIALIZED (SELECT * FROM queen.pop('q', 'g', 2, 'a')), l AS (INSERT INTO leases SELECT DISTINCT lease FROM m) SELECT msg_offset, attempt FROM m; }
 step ack1	{ SELECT ack(); }
-step seek1	{ SELECT queen.seek('q', 'g', 1); }
+step seek1	{ SELECT queen.seek_to_end('q', 'g'); }
 step pause1	{ SELECT queen.pause('q', 'g'); }
 step purge1	{ SELECT queen.purge_queue('q'); }
 step push1	{ SELECT queen.push('q', '"new"', 'a') IS NOT NULL AS pushed; }

@@ -47,6 +47,7 @@ SELECT lease AS lease1 FROM queen.pop('events log', 'a', 4) \gset
 SELECT queen.nack(:'lease1');
 SELECT counted('events log');
 -- another group, without leases
+SELECT FROM queen.subscribe('events log', 'b');
 SELECT count(*) FROM queen.pop('events log', 'b', 100, auto_ack => true);
 SELECT counted('events log');
 -- what is given back was delivered; the head that comes again is none that was
@@ -59,7 +60,7 @@ SELECT counted('events log');
 SELECT count(DISTINCT queen.push('events log', '6', dedup_key => 'k')) FROM generate_series(1, 3);
 SELECT counted('events log') LIMIT 1;
 -- what comes out of the dead letters is pushed
-SELECT queen.retry_dead('events log', before => 'infinity');
+SELECT queen.retry_dead('events log', before => 'infinity', out_of_order => true);
 SELECT counted('events log') LIMIT 1;
 
 -- A work queue: by priority.
@@ -70,8 +71,8 @@ CREATE TABLE held AS SELECT message_id, receipt FROM queen.dequeue('events work'
 SELECT counted('events work');
 SELECT count(*) FILTER (WHERE queen.complete(message_id, receipt)) FROM (SELECT * FROM held LIMIT 1) h;
 -- who holds none counts for nothing
-SELECT count(*) FILTER (WHERE queen.complete(message_id, gen_random_uuid())) FROM held;
-SELECT count(*) FILTER (WHERE queen.retry(message_id, receipt)) FROM held;
+SELECT left(e, 5) AS state FROM attempt('SELECT queen.complete(message_id, gen_random_uuid()) FROM held') e LIMIT 1;
+SELECT count(*) FILTER (WHERE queen.retry(message_id, receipt)) FROM (SELECT * FROM held OFFSET 1) h;
 SELECT counted('events work');
 -- the last deliveries, each alone
 SELECT count(*) FILTER (WHERE queen.retry(message_id, receipt)) FROM queen.dequeue('events work', 3);

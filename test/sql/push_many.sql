@@ -98,7 +98,7 @@ SELECT place, msg_offset FROM queen.find('at once', (:'ids'::uuid[])[3]);
 SELECT * FROM take('at once', only_partition => 'read');
 SELECT queen.nack(lease(), dead => true);
 SELECT message, headers FROM queen.search_dead('at once', containing => '{"c": 1}');
-SELECT queen.retry_dead('at once', before => 'infinity');
+SELECT queen.retry_dead('at once', before => 'infinity', out_of_order => true);
 CALL queen.erase('at once', containing => '{"c": 3}') \gset
 SELECT stored('at once', 'read');
 CREATE TABLE exported AS SELECT string_agg(line, E'\n' ORDER BY n) AS lines FROM queen.export_queue('at once') WITH ORDINALITY e (line, n);

@@ -150,6 +150,7 @@ SELECT round(v.oldest_ready_age::numeric, 4) = round(extract(epoch FROM v.collec
 -- Groups that have never completed a message: subscribed at the beginning or the end, popped or nacked.
 SELECT count(queen.push('state u', to_jsonb(n))) FROM generate_series(1, 2) n;
 SELECT queen.subscribe('state u', 'earliest'), queen.subscribe('state u', 'latest', 'latest'), count(*) FROM queen.pop('state u', 'popped');
+SELECT count(queen.subscribe('state u', g)) FROM unnest('{nacked,acknowledged,auto}'::text[]) g;
 SELECT queen.nack(lease) FROM queen.pop('state u', 'nacked');
 SELECT queen.ack(lease) FROM queen.pop('state u', 'acknowledged');
 SELECT count(*) FROM queen.pop('state u', 'auto', auto_ack => true);

@@ -62,6 +62,8 @@ SQL
 );
 foreach my $run (sort keys %scripts)
 {
+	# only the first group is created by its consumers
+	$sql->("SELECT queen.subscribe('q', '$run')") if $run ne 'auto';
 	finish_load(load($node, '-c 50 -j 2 -t 25', $run => $scripts{$run} =~ s/RUN/$run/gr), "$run: 50 consumers at once") or next;
 	drain($node, 'q', $run, "INSERT INTO got SELECT '$run', partition, msg_offset, attempt FROM queen.pop('q', '$run', 1000, max_partitions => 200, auto_ack => true)");
 	is($sql->("SELECT count(*), count(DISTINCT part), min(off), max(off) FROM got WHERE run = '$run'"), '1000|200|0|4', "$run: every message exactly once");

@@ -44,7 +44,7 @@ cmp_ok($sql->('SELECT min(changes) FROM queen.log_cursors'), '>', 1000, 'the cur
 
 # The whole cost of one pop: the pages it looks at. Thousands of dead versions lie in the table.
 cmp_ok($sql->("SELECT pg_relation_size('queen.log_cursors') / 8192"), '>', 40, 'dead versions fill pages');
-$sql->(q{SELECT queen.push('q', '-1', partition => 'p1')});
+$sql->(q{SELECT queen.push('q', '-1', partition => 'p1'), queen.subscribe('q', 'other')});
 my $warm = q{SELECT count(*) FROM queen.pop('q', 'other', auto_ack => true);};
 my $cost = $sql->($warm . q{EXPLAIN (ANALYZE, BUFFERS, COSTS OFF, TIMING OFF, SUMMARY OFF) SELECT * FROM queen.pop('q', 'g', partition => 'p1', auto_ack => true)});
 my ($touched) = $cost =~ /shared hit=(\d+)/;

@@ -31,7 +31,7 @@ $sql->(q{
 			WHEN 2 THEN PERFORM queen.subscribe('churn', g);
 			WHEN 3 THEN PERFORM queen.subscribe('churn', g, (now() - interval '1 s')::text);
 			WHEN 4, 5 THEN PERFORM queen.unsubscribe('churn', g);
-			WHEN 6 THEN PERFORM queen.seek('churn', g, (random() * 100)::bigint);
+			WHEN 6 THEN PERFORM queen.seek('churn', g, (random() * 100)::bigint, 'p' || 1 + (random() * 3)::int);
 			WHEN 7 THEN PERFORM queen.seek_to_end('churn', g, 'p' || 1 + (random() * 3)::int);
 			WHEN 8 THEN PERFORM queen.seek_to_time('churn', g, now() - random() * interval '1 s');
 			WHEN 9 THEN IF queen.pause('churn', g) THEN PERFORM queen.resume('churn', g); END IF;
@@ -133,7 +133,7 @@ foreach my $what (1 .. 11)
 {
 	cmp_ok($sql->("SELECT count(*) FROM churned WHERE least(what, 11) = $what AND answer = 'done'"), '>', 0, "churn $what was done");
 }
-is($sql->(q{SELECT count(*) FROM churned WHERE answer = 'unknown' AND what NOT BETWEEN 6 AND 10}), '0', 'only what needs a group misses it');
+is($sql->(q{SELECT count(*) FROM churned WHERE answer = 'unknown' AND what < 6}), '0', 'only what needs a group misses it');
 is($sql->(q{SELECT count(*) FROM churned WHERE answer = 'lost' AND what < 11}), '0', 'only acks are late');
 check_cursors($node);
 check_partitions($node);

@@ -44,9 +44,9 @@ $sql->(q{
 			WHEN 1 THEN PERFORM queen.drop_queue(q);
 			WHEN 2 THEN PERFORM queen.purge_queue(q);
 			WHEN 3, 4 THEN PERFORM queen.unsubscribe(q, 'g' || i) FROM generate_series(1, 3) i;
-			WHEN 5, 6 THEN PERFORM queen.retry_dead(q, before => 'infinity');
+			WHEN 5, 6 THEN PERFORM queen.retry_dead(q, before => 'infinity', out_of_order => true);
 			WHEN 7 THEN PERFORM queen.delete_dead(q, before => 'infinity');
-			WHEN 8 THEN PERFORM queen.seek(q, 'g1', (random() * 100)::bigint);
+			WHEN 8 THEN PERFORM queen.seek_to_time(q, 'g1', now() - random() * interval '2 s', allow_gap => true);
 			WHEN 9 THEN PERFORM queen.configure(q, '{"completed_retention": 0}');
 			WHEN 10 THEN PERFORM queen.configure(q, '{"retention": 0}');
 			ELSE PERFORM queen.configure(q, '{"retention": null}');

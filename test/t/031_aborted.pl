@@ -19,7 +19,7 @@ my $aborted = sub { return $sql->("BEGIN; " . $pop->(@_) . '; ROLLBACK') };
 my $taken = sub { return $sql->($pop->(@_)) };
 my $dead = sub { return $sql->("SELECT coalesce(string_agg(msg_offset || '/' || attempts, ' ' ORDER BY dead_id), '') FROM queen.search_dead('$_[0]')") };
 # without a delay, but where a test is about it
-my $fill = sub { $sql->("SELECT queen.create_queue('$_[0]', options => '{\"retry_delay\": 0, \"lease_time\": \"1 h\"}'::jsonb || '" . ($_[1] // '{}') . "'); SELECT queen.subscribe('$_[0]', 'default'); SELECT queen.push('$_[0]', to_jsonb(n)) FROM generate_series(0, 5) n") };
+my $fill = sub { $sql->("SELECT queen.create_queue('$_[0]', options => '{\"retry_delay\": 0, \"lease_time\": \"1 h\", \"max_deliveries\": 5, \"retry_jitter\": 0}'::jsonb || '" . ($_[1] // '{}') . "'); SELECT queen.subscribe('$_[0]', 'default'); SELECT queen.push('$_[0]', to_jsonb(n)) FROM generate_series(0, 5) n") };
 
 # ---- a message that fails six times is dead, and only it ----
 

@@ -51,7 +51,7 @@ sub push_some
 		FROM generate_series($from, $to) n");
 }
 
-$sql->(q{SELECT queen.create_queue('jobs', options => '{"max_deliveries": 3}')});
+$sql->(q{SELECT queen.create_queue('jobs', options => '{"max_deliveries": 3, "retry_jitter": 0}')});
 push_some(1, $messages / 2, 'false');
 $sql->("SELECT queen.push('jobs', '{\"poison\": true}', 'p0')");
 wait_for_sql($node, "SELECT count(*) = $messages / 2 FROM done", 'the first half is worked on');

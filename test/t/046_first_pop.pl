@@ -13,7 +13,7 @@ use Test::More;
 my $node = new_node('first_pop', settings => "queen.databases = 'none'\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 
-$sql->("SELECT queen.create_queue(q, options => '{\"retry_delay\": 0}') FROM unnest('{n,open,own,slots}'::text[]) q");
+$sql->("SELECT queen.create_queue(q, options => '{\"retry_delay\": 0, \"max_deliveries\": 5}') FROM unnest('{n,open,own,slots}'::text[]) q");
 
 # ---- a message that always fails ----
 
@@ -37,6 +37,7 @@ $first->quit;
 
 # fifty that come at once make one group, and none of them waits for another's work; a pop that does not wait may find
 # nothing while the others fill the group's ring and check out its candidates
+$sql->("SELECT queen.unsubscribe('open', 'new')");
 $sql->("SELECT queen.push('open', to_jsonb(n), 'q' || n) FROM generate_series(1, 50) n");
 my $gate = background($node);
 my $until_blocked = sub { wait_for_sql($node, "SELECT count(*) = $_[0] FROM pg_locks WHERE NOT granted AND $_[1]", $_[2]) };
@@ -51,6 +52,7 @@ cmp_ok($sql->("SELECT 53 - count(*) FROM queen.pop('open', 'crowd', max_messages
 
 # one that comes while the group is being created waits for that, and gets something
 $sql->(<<'SQL');
+SELECT queen.unsubscribe('open', 'crowd');
 CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS $$BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END$$;
 CREATE TRIGGER linger AFTER INSERT ON queen.log_groups FOR EACH ROW EXECUTE FUNCTION linger();
 SQL

@@ -51,13 +51,13 @@ is(option('app.new', 'max_in_flight'), '', 'and create nothing');
 # options that delete
 is(declare('green', 'app.jobs', '{"message_ttl": "2 days"}') . option('app.jobs', 'message_ttl'), '2 days', 'the queue belongs to the role that has the grant');
 is(declare('other', 'app.jobs', '{"message_ttl": 1, "dead_retention": 0, "visibility_timeout": 60}'), 'WARNING 01007 WARNING 01007', 'another role is warned');
-is(join(',', map { option('app.jobs', $_) } qw(message_ttl dead_retention visibility_timeout)), '2 days,14 days,00:01:00', 'and sets only what deletes nothing');
+is(join(',', map { option('app.jobs', $_) } qw(message_ttl dead_retention visibility_timeout)), '2 days,off,00:01:00', 'and sets only what deletes nothing');
 configure('app.jobs', '{"dead_retention": null}');
-is(option('app.jobs', 'dead_retention'), '14 days', 'nothing is kept of its attempt');
+is(option('app.jobs', 'dead_retention'), 'off', 'nothing is kept of its attempt');
 is(declare('ops', 'app.jobs', '{"dead_retention": "3 days"}') . option('app.jobs', 'dead_retention'), '3 days', 'an admin may declare them');
 as('sender', "SELECT queen.push('app.log', '1'), queen.enqueue('app.old', '1')");
 is(declare('app', 'app.log', '{"retention": 0}', 'log') . option('app.log', 'retention'), 'WARNING 01007off', 'a declaration does not adopt a queue that exists');
-is(declare('app', 'app.old', '{"message_ttl": "7 days"}') . sql("SELECT message_ttl FROM queen.queues WHERE name = 'app.old'"), '', 'not even with the default, which would let jobs be deleted');
+is(declare('app', 'app.old', '{"message_ttl": "off"}') . sql("SELECT message_ttl FROM queen.queues WHERE name = 'app.old'"), '', 'not even with the default');
 is(declare('app', 'app.old', '{"keep_finished": "1 day"}') . declare('app', 'app.old', '{"keep_finished": "off"}'), 'WARNING 01007', 'it can start a history there, but not end one');
 is(declare('app', 'app.later', '{}') . declare('app', 'app.later', '{"message_ttl": 60}'), '', 'options can follow in a later version');
 
@@ -71,7 +71,7 @@ is(option('app.jobs', 'max_in_flight'), 20, 'a null restores the declared value'
 is(declare('app', 'app.jobs', '{"max_in_flight": null}') . option('app.jobs', 'max_in_flight'), 'off', 'which the application can take back');
 sql(q{SELECT queen.create_queue('app.made', 'work', '{"rate_limit": "off", "max_delivery_attempts": 5, "retry_delay_max": 2}')});
 declare('app', 'app.made', '{"rate_limit": 1, "max_delivery_attempts": 1, "retry_delay_base": 30}') for 1 .. 2;
-is(join(',', map { option('app.made', $_) } qw(rate_limit max_delivery_attempts retry_delay_base)), 'off,5,00:00:01', 'options from before the first declaration prevail, too');
+is(join(',', map { option('app.made', $_) } qw(rate_limit max_delivery_attempts retry_delay_base)), 'off,5,00:00:02', 'options from before the first declaration prevail, too');
 
 # many at once
 my ($migration, $starter) = map { background($node) } 1 .. 2;

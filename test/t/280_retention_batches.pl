@@ -21,7 +21,7 @@ sub kept { return sql('SELECT count(*) FROM ' . rows_of('log_segments', $_[0])) 
 sub transactions { return sql('SELECT count(DISTINCT r.xmin::text) FROM ' . rows_of('log_starts', $_[0])) }
 sub fill { sql("SELECT count(queen.push('$_[0]', '1', n::text)) FROM generate_series(1, $_[1]) n") }
 sub create { sql("SELECT queen.create_queue('$_[0]', options => '{$_[1]}')") }
-sub complete { sql("SELECT count(*) FROM queen.pop('$_[0]', '$_[1]', 1000, max_partitions => 1000, auto_ack => true)") }
+sub complete { sql("SELECT queen.subscribe('$_[0]', '$_[1]'); SELECT count(*) FROM queen.pop('$_[0]', '$_[1]', 1000, max_partitions => 1000, auto_ack => true)") }
 
 # Let time pass, and take the steps that are due. Returns the seconds until the next.
 my $errors = 0;

@@ -14,7 +14,7 @@ my ($node, $session) = start_sleepy_node('completions');
 my $hour = 3600;
 
 sub push_to { ask("SELECT queen.push('$_[0]', '1')") for 1 .. $_[1] }
-sub complete { ask("SELECT queen.ack(lease) FROM queen.pop('$_[0]', '$_[1]', 1)") }
+sub complete { ask("SELECT queen.subscribe('$_[0]', '$_[1]'); SELECT queen.ack(lease) FROM queen.pop('$_[0]', '$_[1]', 1)") }
 
 # The launcher logs each step of the clock.
 my $logged = 0;
@@ -48,7 +48,7 @@ complete('late', $_) for qw(a a b);
 is(kept_after('late', 48), 1, 'a group is two days behind');
 complete('late', 'b');
 is(kept_after('late', 23), 1, 'it still has a day to replay');
-ask(q{SELECT queen.seek('late', 'b', 1)});
+ask(q{SELECT queen.seek('late', 'b', 1, 'Default')});
 complete('late', 'b');
 is(kept_after('late', 23), 1, 'and another after the replay');
 ask(q{SELECT queen.subscribe('late', 'new', 'latest'); SELECT queen.subscribe('late', 'timed', now()::text)});

@@ -62,10 +62,15 @@ is(sql(q{SELECT queen.retry_blocked('killer', 'default'); SELECT d ->> 'after_cr
 	FROM json_array_elements(queen.worker_take(NULL, '{killer}', '{default}') -> 'deliveries') d}), "1\ntrue|t", 'it can be ended, and the message still runs alone');
 
 create('often', ', "retry_delay": 0');
-is(join(',', map { advance_clock(31); sql(pop_as('often', 'attempt')) } 1 .. 7), '1,2,3,4,5,6,', 'even without a retry delay, a killer comes more rarely');
-advance_clock(1);
-is(sql(pop_as('often', 'attempt')), 7, 'after 32 seconds');
-is(join(',', map { advance_clock($_); sql(pop_as('often', 'attempt')) } 31 + 32, 32), ',8', 'and then after 64');
+sql(pop_as('often', 'attempt'));
+my @hours = map {
+	advance_clock(31);
+	sql(pop_as('often', 'attempt'));
+	my $hours = blocked('often', 'round(extract(epoch FROM blocked_until - clock_timestamp()) / 3600)');
+	sql(q{SELECT queen.retry_blocked('often', 'default');} . pop_as('often', 'attempt'));
+	$hours;
+} 1 .. 18;
+is("@hours[ 12 .. 17 ]", '1 2 5 9 12 12', 'even without a retry delay, a killer comes ever more rarely');
 
 # What workers of 1.4 stored is written as a dump would.
 sql(q{CREATE ROLE modest LOGIN; SELECT queen.grant_consumer('modest'); SELECT queen.create_queue('shared', options => '{"retry_delay": 0}'), queen.create_queue('jobs', 'work');

@@ -29,6 +29,7 @@ sub create
 sub fail_all { sql("DO \$\$ BEGIN LOOP PERFORM queen.nack(lease, error => 'broken') " . many(@_) . '; EXIT WHEN NOT FOUND; COMMIT; END LOOP; END $$'); }
 
 create('q', 3);
+sql(q{SELECT queen.subscribe('q', 'other')});
 fail_all('q', $_) foreach 'g', 'other';
 is(sql('BEGIN;' . retry('q') . 'ROLLBACK') . blocked('q') . delivered('q'), '33 3', 'a rollback undoes the call');
 is(sql(retry('q', '"partition": "2"')) . ' ' . delivered('q'), '1 2/0/2', 'the option selects a partition');
