@@ -99,7 +99,7 @@ is($sql->(q{SELECT count(*) FROM queen.log_partitions WHERE name = 'short'}), '0
 
 # ---- a standby is promoted while pushes are prepared and leases run ----
 
-$sql->(q{SELECT queen.push_batch('q', '[8, 9]'), queen.subscribe('q', 'late'); SELECT queen.pop('q', 'late', 7, auto_ack => true)});
+$sql->(q{SELECT queen.push_batch('q', '[8, 9]'), queen.subscribe('q', 'late'), queen.subscribe('q', 'nacks'); SELECT queen.pop('q', 'late', 7, auto_ack => true)});
 my $lease = $sql->(q{SELECT DISTINCT lease FROM queen.pop('q', 'late', 2, lease_time => '1 h')});
 my $nacked = $sql->(q{SELECT queen.nack(lease, delay => '1 h') FROM queen.pop('q', 'nacks')});
 $sql->(q{
