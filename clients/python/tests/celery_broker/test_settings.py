@@ -192,5 +192,11 @@ def test_replies_arrive_although_their_log_has_another_group():
         assert make_app(role.settings["broker_url"]).send_task("add", [1, 2]).get(PATIENCE) == 3
 
 
+@pytest.mark.any_celery
+def test_the_codec_of_one_application_does_not_shut_out_another_s_commands(app, solo):
+    make_app(broker_transport_options={"codec": "shop.codec"}).control.ping(["nobody"], timeout=0)
+    assert app.control.ping([solo.node], timeout=PATIENCE)
+
+
 def test_broker_use_ssl_is_not_warned_of_if_the_url_agrees():
     assert not make_app("queen://?sslmode=require", broker_use_ssl=True).connection().transport.settings.ignored

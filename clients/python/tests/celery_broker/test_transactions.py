@@ -169,6 +169,8 @@ def test_a_task_follows_the_commit_of_a_session_whose_database_is_not_the_broker
 def test_a_connection_to_other_queues_than_the_broker_s_is_warned_of(send, caplog):
     with psycopg.connect() as conn, conn.transaction(force_rollback=True), using(conn):
         send("here")
+        conn.execute("SET queen.tenant = '00000000-0000-0000-0000-000000000000'")
+        send("here, too")
         assert not caplog.messages
         conn.execute("SET queen.tenant = '123e4567-e89b-12d3-a456-426614174000'")
         send("elsewhere")

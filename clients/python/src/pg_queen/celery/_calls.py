@@ -122,7 +122,8 @@ class Identity(NamedTuple):
 
 def _identity(rows: Sequence[Sequence[Any]]) -> Identity:
     server, database, tenant = rows[0]
-    return Identity(server, database, tenant or "")
+    is_default = not (tenant or "").strip("0-{}")  # a role that may choose its tenant names that one, too
+    return Identity(server, database, "" if is_default else tenant)
 
 
 def identity() -> Call[Identity]:
@@ -140,11 +141,11 @@ def has_written() -> Call[bool]:
 
 
 def declare_log(log: str) -> Call[Any]:
-    """What the application has declared stays."""
+    """What the application has declared stays. Applications with and without a codec share these logs."""
     return Call(
         "SELECT queen.declare_queue(%s::text, 'log',"
         " %s::text::jsonb || coalesce((SELECT declared FROM queen.describe_queues(%s::text)), '{}'))",
-        [log, to_json(_LOG_OPTIONS.get(log, _EXCHANGE_OPTIONS)), log],
+        [log, to_json({**_LOG_OPTIONS.get(log, _EXCHANGE_OPTIONS), "encrypted": False}), log],
     )
 
 
