@@ -66,6 +66,8 @@ struct CallKey
 {
 	Oid role;
 	Oid function;
+	int32
+		asked_as; /* 0, or 1 + the Right as which other code asks about the function, which must not affect its calls */
 };
 
 /* What a role may do with a function. */
@@ -241,11 +243,11 @@ read_call(CallKey key, Right right)
 
 /* What the role may do with the function, which always needs the same right. Valid until refresh_cache. */
 const Call *
-cached_call(Oid function, Right right, Oid role = GetUserId())
+cached_call(Oid function, Right right, Oid role = GetUserId(), int32 asked_as = 0)
 {
-	const CallKey key = {role, function};
+	const CallKey key = {role, function, asked_as};
 
-	if (last_call == nullptr || last_call->key.role != key.role || last_call->key.function != key.function)
+	if (last_call == nullptr || memcmp(&last_call->key, &key, sizeof(key)) != 0)
 		last_call = calls.find(key);
 	if (last_call == nullptr)
 	{
@@ -281,7 +283,7 @@ call_by_name(Oid role, const char *name, Right right)
 			function = routine->oid;
 	ReleaseSysCacheList(namesakes);
 	refresh_cache();
-	return OidIsValid(function) ? cached_call(function, right, role) : &none;
+	return OidIsValid(function) ? cached_call(function, right, role, 1 + (int32) right) : &none;
 }
 
 bool
