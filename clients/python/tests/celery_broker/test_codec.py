@@ -84,6 +84,7 @@ def test_a_codec_can_ask_for_another_delivery(worker, verdict, attempts):
 
 
 def test_a_plain_task_runs_and_a_result_that_cannot_be_decoded_raises(app, worker):
+    sql("SELECT queen.configure(%s, %s)", worker.queue, json.dumps({"encrypted": False}))
     with pytest.raises(pg_queen.DecodeError, match="no codec is configured"):
         app.send_task("add", [1, 2], queue=worker.queue).get(PATIENCE)
 
