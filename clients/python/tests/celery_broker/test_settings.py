@@ -95,6 +95,7 @@ def test_arguments_of_queues_and_exchanges_are_refused_or_warned_of(url, queue, 
         for entity in Exchange(unique(), "x-delayed-message"), Queue(queue, message_ttl=5):
             with pytest.raises(ValueError, match="x-delayed-message|x-message-ttl"):
                 entity(conn).declare()
+        Queue(unique(), Exchange(unique(), "topic"), auto_delete=True, message_ttl=5)(conn).declare()
         Queue(queue, exchange, max_priority=3, binding_arguments={"x-match": "all"})(conn).declare()
     for name in ("alternate-exchange", "x-max-priority", "x-match"):
         assert name in caplog.text

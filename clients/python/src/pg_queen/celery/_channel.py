@@ -165,8 +165,11 @@ class Channel(StdChannel):
             if not counts and queue not in self._router.queues and queue not in self._transport.feeds:
                 raise ChannelError(f"NOT_FOUND - no queue {queue!r}", (50, 10), "Channel.queue_declare", "404")
             return Declared(queue, sum(counts), 0)
-        if not is_built_in(queue):
-            _publishing.review(self.database, _ignored.of_arguments(f"queue {queue!r}", arguments))
+        findings = () if is_built_in(queue) else _ignored.of_arguments(f"queue {queue!r}", arguments)
+        if auto_delete or exclusive:
+            self.database.warn_ignored(findings)  # under any event_queue_prefix, Celery gives its own a time to live
+        else:
+            _publishing.review(self.database, findings)
         if exclusive:
             self._exclusive.add(queue)
         if auto_delete or exclusive:
