@@ -106,7 +106,7 @@ INSERT INTO history.cases (name, kind, options, setup, step, needs_commits) VALU
 	$$PERFORM queen.push(q, '1'); COMMIT; PERFORM queen.ack(lease) FROM queen.pop(q); ASSERT FOUND;$$, true),
 ('new partitions of a queue that is configured', 'log', '{}', '',
 	$$PERFORM queen.configure(q, jsonb_build_object('max_in_flight', i)); COMMIT; PERFORM queen.push(q, '1', 'p' || i);$$, true),
-('push dedup_key, dead', 'log', '{}', '',
+('push dedup_key, after its window, dead', 'log', '{"dedup_window": "1 microsecond"}', '',
 	$$PERFORM queen.push(q, '1', dedup_key => 'k'); COMMIT; PERFORM queen.nack(lease, dead => true) FROM queen.pop(q); ASSERT FOUND;$$, true);
 
 -- An UPDATE of a stored time stands for the passing of that time.

@@ -50,6 +50,7 @@ foreach my $when (sort keys %load)
 	my (undef, undef, $err) = $node->psql('postgres', "$load{$when} BEGIN; SELECT queen.push('$q', '10'); SELECT queen_test_run_at_commit(\$\$SELECT queen.push('$q', '11')\$\$); SELECT queen_test_fail_at_commit(); COMMIT");
 	like($err, qr/the commit fails/, "a commit fails $when");
 	$sql->("SELECT queen.push('$q', '12')");
+	$sql->("SELECT queen.subscribe('$q', 'default')");
 	is($sql->("SELECT string_agg(message::text, ' ' ORDER BY msg_offset) FROM queen.pop('$q', max_messages => 100, partition => 'Default', auto_ack => true)"), '1 2 3 6 7 9 12', "and left nothing, $when");
 	# the same session goes on after such a failure
 	is($node->psql('postgres', "$load{$when} BEGIN; SELECT queen.push('$q', '13'); SELECT queen_test_run_at_commit(\$\$SELECT queen.push('$q', '14')\$\$); SELECT queen_test_fail_at_commit(); COMMIT; SELECT queen.push('$q', '15')", on_error_stop => 0), '0', "the session goes on $when");

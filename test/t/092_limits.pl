@@ -98,6 +98,7 @@ foreach my $q ('work', 'log')
 	sql(qq{SELECT queen.configure('${q}_undone', '{"rate_interval": "1 s"}')});
 	is(sql("CALL queen.wait('${q}_undone', timeout => '1 h'); SELECT take('${q}_undone') > 0"), "t\nt", "$q: until the interval has passed");
 }
+sql("SELECT queen.subscribe('log', 'other')");
 is(sql("SELECT count(*) FROM queen.pop('log', 'other', 100, max_partitions => 100)"), 3, 'each group has its own limit');
 
 sql("SELECT take('work_open')");

@@ -76,6 +76,7 @@ foreach my $kind (
 }
 is($sql->(q{SELECT DISTINCT taken, role = current_user, first_call < last_take, state_since <= last_take FROM queen.pg_stat_queen_consumers WHERE pid IS NOT NULL}),
 	'8|t|t|t', 'takes are counted and dated');
+$sql->(q{SELECT queen.subscribe('log', 'auto')});
 $one->query_safe(q{BEGIN; SELECT FROM queen.pop('log', 'auto', 3, auto_ack => true)});
 is($sql->(q{SELECT state, held FROM queen.pg_stat_queen_consumers WHERE consumer_group = 'auto'}), 'working|3', 'a transaction holds messages without a lease');
 $one->query_safe(q{COMMIT; SELECT queen.unsubscribe('log', 'auto')});
