@@ -41,7 +41,9 @@ def first_version(database):
         path = os.path.join(os.path.dirname(__file__), f"exports/version_1_{kind}.ndjson")
         database.queen("import", path)
         with open(path, "rb") as file:
-            equal(database.queen("export", kind).stdout.splitlines()[1:], file.read().splitlines()[1:])
+            # their jobs expire in 9999, which stands for never
+            expected = file.read().replace(b'"ttl_chosen":true,', b"")
+        equal(database.queen("export", kind).stdout.splitlines()[1:], expected.splitlines()[1:])
 
 
 @test

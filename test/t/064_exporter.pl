@@ -40,7 +40,7 @@ SELECT count(*) FROM queen.dequeue('orders', 1, '1 h');
 SELECT queen.create_queue('clicks', 'log', '{"retry_delay": 0, "max_deliveries": 2}');
 SELECT queen.push_batch('clicks', '[1, 2, 3, 4, 5, 6, 7]');
 SELECT queen.push('clicks', '8', partition => 'other');
-SELECT queen.subscribe('clicks', 'idle "group"');
+SELECT queen.subscribe('clicks', 'idle "group"'), queen.subscribe('clicks', 'busy');
 SELECT queen.ack((array_agg(lease))[1]) FROM queen.pop('clicks', 'busy', 3, partition => 'Default');
 SELECT queen.nack((array_agg(lease))[1]) FROM queen.pop('clicks', 'busy', 1, partition => 'Default');
 SELECT queen.nack((array_agg(lease))[1], dead => true) FROM queen.pop('clicks', 'busy', 1, partition => 'Default');

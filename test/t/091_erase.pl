@@ -76,6 +76,7 @@ $sql->("CALL drain('beside')");
 $node->stop('immediate');
 $node->start;
 is(in_dump(), 0, 'a new dump has none of them, even after a crash');
+$sql->("SELECT queen.subscribe('q', 'after')");
 $sql->("CALL drain('after')");
 my $pushes = $sql->('SELECT count(*) FROM pushes');
 is($sql->("SELECT sum(kept), sum(pushed) FROM batches WHERE consumer_group = '$_'"), "299700|$pushes", "group $_ got all others, at their offsets")

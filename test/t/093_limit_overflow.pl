@@ -169,6 +169,7 @@ foreach my $q ('total', 'log')
 	is_woken($q, sub { sql("SELECT finish('$q', 300)") }, "$q: an acknowledgement wakes a waiter");
 	is(sql("SELECT take('$q')"), 300, "$q: and frees as many places");
 }
+sql("SELECT queen.subscribe('log', 'auto')");
 is(sql("SELECT count(*) FROM generate_series(1, 12) i, queen.pop('log', 'auto', 100 * i / i, max_partitions => 100, auto_ack => true)"), 1000,
 	'so may the partitions that a transaction acknowledges as it takes them');
 

@@ -96,7 +96,8 @@ foreach my $case (
 
 # ---- sleeping calls and DDL ----
 
-$sql->(q{SELECT queen.subscribe('log', 'default'), queen.create_queue('limited', 'work', '{"max_in_flight": 1}');
+$sql->(q{SELECT queen.subscribe('log', 'default'), queen.subscribe('log', 'first'), queen.subscribe('log', 'third'),
+	queen.create_queue('limited', 'work', '{"max_in_flight": 1}');
 	SELECT queen.enqueue_batch('limited', '[1, 2]'); SELECT queen.dequeue('limited', visibility => '1 h');
 	UPDATE queen.log_groups SET active_at = active_at - interval '1 h'});
 my $asleep = "wait_event_type = 'Extension'";

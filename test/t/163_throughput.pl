@@ -106,7 +106,7 @@ is(error_of($_->[0]), $_->[1], $_->[0]) foreach (
 	[ "SELECT queen.throughput(period => '2 days')", '22023' ],
 	[ "SELECT queen.throughput(until => 'infinity')", '22023' ],
 	[ 'SELECT queen.throughput(period => NULL)', '22004' ],
-	[ "SELECT queen.throughput((SELECT name FROM queen.queues WHERE false))", '22004' ]);
+	[ "SELECT queen.throughput((SELECT name FROM queen.queues WHERE false))", '' ]);
 minute_passes();
 
 # ---- trouble with time

@@ -30,7 +30,7 @@ $sql->(q{SELECT queen.create_queue('huge', options => '{"retry_delay": 0, "max_d
 	queen.push_many('huge', '{-1, 0}');
 	SELECT queen.nack(lease, dead => true) FROM queen.pop('huge');
 	UPDATE queen.dead_letters SET message = ('[1' || repeat(', 1e131071', 8200) || ']')::jsonb WHERE queue = 'huge';
-	SELECT queen.retry_dead('huge', before => 'infinity'); SELECT queen.push('huge', '2')});
+	SELECT queen.retry_dead('huge', before => 'infinity', out_of_order => true); SELECT queen.push('huge', '2')});
 is($take->('huge'), '1|{0}|1', 'a message that cannot be printed does not fail those before it');
 like(($node->psql('postgres', q{SELECT FROM queen.pop_many('huge')}))[2], qr/too large to be printed/, 'its own delivery fails');
 is($take->('huge') . $sql->(q{SELECT msg_offset FROM queen.search_dead('huge')}), '2', '… and counts, so it becomes a dead letter');

@@ -130,8 +130,8 @@ is($behind->($_), 'p9:2', "group $_ stops before a push that may still commit") 
 $sql->("COMMIT PREPARED 'late'");
 is($sql->("SELECT string_agg(message::text, ' ') FROM queen.pop('mixed', 'latest', 10, max_partitions => 10, auto_ack => true)"),
 	'"late" "after"', 'the first pop finds that, and nothing else');
-is($sql->("BEGIN; SELECT count(*) FROM queen.pop('mixed', 'first', 10, auto_ack => true); SELECT queen.seek('mixed', 'first', 1);
-	SELECT count(*) FROM queen.lag('mixed', 'first') WHERE committed = 0; COMMIT"), "2\n1200\n1200", 'a seek moves all cursors back');
+is($sql->("BEGIN; SELECT count(*) FROM queen.pop('mixed', 'first', 10, auto_ack => true); SELECT queen.seek('mixed', 'first', 0);
+	SELECT count(*) FROM queen.lag('mixed', 'first') WHERE committed = -1; COMMIT"), "2\n1200\n1200", 'a seek moves all cursors back');
 $snapshot->quit;
 
 # ---- creators ----
