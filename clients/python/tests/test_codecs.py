@@ -126,6 +126,7 @@ def test_an_encoded_cron_rule_keeps_its_time(db, q, jobs, drain, codec):
 
 
 def test_the_default_codec_holds_where_none_is_named(db, q, other, codec, request):
+    q.create(encrypted=False)
     app, seen = pg_queen.App(), []
     app.work(q.name)(lambda job: seen.append(job.message))
     request.addfinalizer(lambda: pg_queen.set_default_codec(None))

@@ -647,11 +647,16 @@ def ack(lease: Fragment, offset: int) -> Call[bool]:
     )
 
 
-def lacks_ack(lease: str, offset: int) -> Call[bool]:
-    """The server looks for a commit only if it is from another run than its own, so this names none."""
+def is_ack_undone(lease: str, offset: int, server_run: str | None) -> Call[bool]:
+    """Has the handler rolled it back? One that a failover has lost is left to the report, and uses no attempt.
+
+    The server looks for a commit only if it is from another run than its own, so the first account names none.
+    """
+    accounts = [run and to_json({"server_run": run, "acked": offset}) for run in ("any", server_run)]
     return Call(
-        "SELECT (queen.check_lease(NULL, %s::text::uuid, %s::text::jsonb) <> %s::text::uuid)::text",
-        [lease, to_json({"server_run": "any", "acked": offset}), lease],
+        "SELECT (queen.check_lease(NULL, lease, %s::text::jsonb) <> queen.check_lease(NULL, lease, %s::text::jsonb))"
+        "::text FROM (SELECT %s::text::uuid) given (lease)",
+        [*accounts, lease],
         lambda rows: rows[0][0] == "true",
     )
 

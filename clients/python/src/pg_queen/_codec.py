@@ -26,7 +26,7 @@ class Codec(Protocol):
         """Stored with each message. Only a codec of the same name decodes it."""
 
     def encode(self, data: bytes, /) -> bytes | None:
-        """None stores the message as it is."""
+        """None stores the message as it is, if the queue's option encrypted allows that."""
 
     def decode(self, data: bytes, /) -> bytes:
         """Raises Retry or Postpone if it may succeed later. Any other exception makes a job a dead letter."""

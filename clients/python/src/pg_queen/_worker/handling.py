@@ -187,7 +187,8 @@ async def _confirm_acks(task: Task, is_async: bool) -> None:
     for lease in task.leases:
         if (offset := lease.commits.unconfirmed) is not None and lease.run_step:
             lease.commits.unconfirmed = None
-            if await lease.run_step(_calls.lacks_ack(lease.taken["lease"], offset), is_async):
+            call = _calls.is_ack_undone(lease.taken["lease"], offset, lease.commits.server_run)
+            if await lease.run_step(call, is_async):
                 raise Error("the handler has acknowledged the message in a transaction that did not commit")
 
 
