@@ -16,13 +16,13 @@ REPLIES = "celery.replies"
 REVOKED = "celery.revoked"
 EXCHANGE_PREFIX = "celery.exchange."
 
-_LOG_OPTIONS: dict[str, object] = {
+_LOG_OPTIONS: dict[str, dict[str, object]] = {
     # Answers to commands often come after the asker has left. They must go before monitoring takes them for a backlog.
     ANSWERS: {"retention": "20 seconds", "completed_retention": 0},
     REPLIES: {"retention": "1 day", "completed_retention": 0, "notify": True},
     REVOKED: {"retention": "1 year"},
 }
-_EXCHANGE_OPTIONS = {"retention": "5 minutes", "completed_retention": 0}
+_EXCHANGE_OPTIONS: dict[str, object] = {"retention": "5 minutes", "completed_retention": 0}
 
 WAIT = "CALL queen.wait($1, $2, partition => $3, timeout => $4)"
 # No row if nothing would be heard: behind a pooler, without the option, or without preloading.
