@@ -17,7 +17,13 @@ setup
 	END $$;
 	CREATE FUNCTION put(message text, priority text DEFAULT 'medium', ttl interval DEFAULT NULL) RETURNS bigint LANGUAGE sql AS
 		$$ SELECT count(queen.enqueue('q', to_jsonb(message), priority, ttl)) $$;
-	CREATE FUNCTION ack(whose text) RETURNS boolean LANGUAGE sql AS $$ SELECT queen.complete(message_id, receipt) FROM held WHERE who = whose $$;
+	-- False stands for QN001, whose message has the job's id.
+	CREATE FUNCTION ack(whose text, retries boolean DEFAULT false) RETURNS boolean LANGUAGE plpgsql AS $$
+	BEGIN
+		RETURN (SELECT CASE WHEN retries THEN queen.retry(message_id, receipt) ELSE queen.complete(message_id, receipt) END OR NULL FROM held WHERE who = whose);
+	EXCEPTION WHEN SQLSTATE 'QN001' THEN
+		RETURN false;
+	END $$;
 	-- Take a message that is about to expire, with more time if it has expired first. Then wait for advisory lock 1.
 	CREATE PROCEDURE take_expiring(commits boolean) LANGUAGE plpgsql AS $$
 	DECLARE ttl interval := '1 s';
@@ -43,7 +49,7 @@ step put1	{ SELECT put('early'); }
 step take1	{ SELECT take('s1'); }
 step take1s	{ SELECT take('s1', '1 s'); }
 step ack1	{ SELECT ack('s1'); }
-step reject1	{ SELECT queen.retry(message_id, receipt) FROM held WHERE who = 's1'; }
+step reject1	{ SELECT ack('s1', retries => true) AS retry; }
 step keep1	{ CALL take_expiring(true); }
 step undo1	{ CALL take_expiring(false); }
 step tell1	{ DO $$ BEGIN RAISE NOTICE 'both have begun'; END $$; }
@@ -51,6 +57,9 @@ step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
 
 session s2
+step begin2	{ BEGIN; }
+step rollback2	{ ROLLBACK; }
+step week2	{ SELECT put('later', ttl => '7 d'); }
 step put2	{ SELECT put('later'); }
 step puth	{ SELECT put('high', 'high'), put('low', 'low'), put('high too', 'high'); }
 step take2	{ SELECT take('s2'); }
@@ -69,7 +78,6 @@ step longer	{ SELECT queen.change_visibility(message_id, receipt, '1 h') IS NOT 
 step over	{ SELECT queen.change_visibility(message_id, receipt, '0') IS NOT NULL AS over FROM held WHERE who = 's1'; }
 step lockrow	{ SELECT count(*) FROM (SELECT FROM queen.messages FOR UPDATE) m; }
 step commith	{ COMMIT; }
-step tellh	{ DO $$ BEGIN RAISE NOTICE 'committing'; END $$; COMMIT; }
 step close	{ SELECT pg_advisory_lock(1); }
 step open	{ SELECT pg_advisory_unlock(1); }
 step rollbackh	{ ROLLBACK; }
@@ -93,17 +101,17 @@ permutation put2 begin1 take1 take2 commit1 take2 ack1 rows
 # two messages: the second passes the first by
 permutation put1 put2 begin1 take1 take2 rollback1 take1
 
-# a stale receipt removes nothing
-permutation put2 take1s lapse2 ack1 take2 ack1 reject1 ack2 ack2 rows
+# a late receipt counts until the next delivery, and does not wait for that
+permutation put2 take1s lapse2 begin2 take2 ack1 rollback2 ack1 take2 rows
+permutation put2 take1s lapse2 take2 ack1 reject1 ack2 ack2 rows
 
-# ack against the end of its visibility: whoever holds the row is waited for, and then the time counts
+# ack against the end of its visibility: whoever holds the row is waited for
 permutation put2 take1 beginh over ack1 commith take2 ack1 ack2
 permutation put2 take1 beginh over ack1 rollbackh take2 rows
 permutation put2 take1 beginh longer ack1 commith rows
 permutation put2 take1 beginh longer twice2 commith rows
 permutation put2 take1 begin1 ack1 twice2 rollback1 rows
-# (an ack that begins too late does not wait; the markers make it print the same)
-permutation put2 take1s beginh lockrow ack1(*, tellh notices 1) lapse2 tellh take2 ack2
+permutation put2 take1 beginh lockrow ack1 commith rows
 # one acks, the other acks the same
 permutation put2 take1 begin1 ack1 longer rollback1 ack1
 permutation put2 take1 begin1 ack1 longer commit1 rows
@@ -111,7 +119,7 @@ permutation put2 take1 begin1 ack1 longer commit1 rows
 # expiry against the cleaner: what is being taken is left, and what is in flight stays until its visibility ends
 permutation close keep1 expire2 clean open clean rows ack1 rows
 permutation close undo1 expire2 clean open rows clean rows
-permutation put2 take1 month2 clean rows ack1
+permutation week2 take1 month2 clean rows ack1
 
 # an exhausted message hides nobody, whoever is just burying it
 permutation put1 take2 over2 take2 over2 put2 begin1 take1 take2all rollback1 dead take1 dead

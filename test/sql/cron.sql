@@ -46,7 +46,8 @@ SELECT * FROM problems();
 -- A rule's key and a timer's are apart: neither shows, moves or takes back the other.
 SELECT s.verdict FROM queen.schedule('cron', 'a', '"timer"', delay => '100 years') s;
 SELECT queen.count_timers('cron'), (SELECT string_agg(timer_key, ' ') FROM queen.list_timers('cron')), (SELECT count(*) FROM queen.peek_timer('cron', 'b'));
-SELECT queen.cancel('cron', 'a'), queen.cancel('cron', 'b'), queen.cancel_prefix('cron', 'a'), (SELECT count(*) FROM queen.list_cron_rules('cron'));
+SELECT queen.cancel('cron', 'b');
+SELECT queen.cancel('cron', 'a'), queen.cancel_prefix('cron', 'a'), (SELECT count(*) FROM queen.list_cron_rules('cron'));
 -- next_timer knows both, and find what a rule has promised.
 SELECT queen.next_timer('cron') = (SELECT min(next_at) FROM queen.list_cron_rules('cron')) AS next;
 SELECT f.place, f.partition, f.msg_offset FROM queen.list_cron_rules('cron') c, queen.find('cron', c.message_id) f WHERE c.timer_key = 'a';
@@ -347,7 +348,6 @@ SELECT attempts(
 	$$SELECT queen.list_cron_rules(NULL)$$,
 	$$SELECT queen.list_cron_rules('bad', '')$$,
 	$$SELECT queen.list_cron_rules('bad', max_rows => 0)$$,
-	$$SELECT queen.list_cron_rules('bad', max_rows => 100001)$$,
 	$$SELECT queen.list_cron_rules('bad', max_rows => NULL)$$);
 -- Zones whose names have digits are zones where the server's data has them.
 SELECT (s.next_at AT TIME ZONE 'UTC')::time AS next FROM queen.declare_cron('bad', 'k', '0 0 * * *', '1', timezone => 'Etc/GMT+5') s;

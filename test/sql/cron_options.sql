@@ -24,7 +24,7 @@ CREATE FUNCTION rule(queue text) RETURNS SETOF text LANGUAGE sql AS $$
 	SELECT concat_ws(' ', message, payload, options, 'skipped', skipped) FROM queen.list_cron_rules(queue)
 $$;
 CREATE FUNCTION job(queue text) RETURNS SETOF text LANGUAGE sql AS $$
-	SELECT concat_ws(' ', message, payload, priority, expires_at - enqueued_at, headers - 'queen_cron')
+	SELECT concat_ws(' ', message, payload, priority, nullif(expires_at, '9999-01-01 UTC') - enqueued_at, headers - 'queen_cron')
 	FROM queen.dequeue(queue, 10, '1 h') WHERE queen.complete(message_id, receipt)
 $$;
 \set yearly '''@every 8760h'''

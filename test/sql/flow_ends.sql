@@ -25,7 +25,7 @@ CREATE FUNCTION statement_of(act text, q text) RETURNS text LANGUAGE sql AS $$
 		WHEN 'days' THEN 'SELECT grow_old(%L, ''2 days'')'
 		WHEN 'vanish' THEN 'SELECT queen.configure(%L, ''{"on_expiry": "delete"}'')'
 		WHEN 'cancel' THEN 'SELECT queen.cancel_job(%1$L, id(%1$L))'
-		WHEN 'cancel_timer' THEN 'SELECT queen.cancel(%1$L, id(%1$L)::text)'
+		WHEN 'cancel_timer' THEN 'SELECT attempt(format(''SELECT queen.cancel(%%L, %%L)'', %1$L, id(%1$L)))'
 		WHEN 'replace' THEN 'SELECT queen.worker_report(NULL, json_build_array(json_build_object(''id'', id(%1$L), ''lease'', receipt(%1$L),
 			''outcome'', ''replace'', ''send'', ''[{"queue": "fe.other", "message": 1}]'')))'
 		WHEN 'purge' THEN 'SELECT queen.purge_queue(%L)'

@@ -100,11 +100,12 @@ SELECT queen.declare_queue('s.keys', 'work', '{"dedup_until": "window", "dedup_w
 SELECT flow('s.keys', '{"j": {"dedup_key": "order-17"}}'), start('s.keys'), await('j', 'approval');
 UPDATE queen.job_keys SET enqueued_at = enqueued_at - interval '1 day' WHERE message_id = id('j');
 CALL queen.maintain();
-SELECT queen.signal_by_key('s.keys', key, 'approval', '1') FROM unnest('{order-18, order-17, order-17}'::text[]) key;
+SELECT queen.signal_by_key('s.keys', key, 'approval', '1', '{"missing_ok": true}') FROM unnest('{order-18, order-17, order-17}'::text[]) key;
 SELECT start('s.keys'), await('j', 'approval'), fail('j');
 CALL queen.maintain();
 SELECT queen.signal_by_key('s.keys', 'order-17', 'meanwhile');
-SELECT again('j'), complete('j'), queen.signal_by_key('s.keys', 'order-17', 'gone');
+SELECT again('j'), complete('j'), queen.signal_job('s.keys', id('j'), 'gone', options => '{"missing_ok": true}');
+SELECT attempts($$SELECT queen.signal_by_key('s.keys', 'order-17', 'gone')$$, $$SELECT queen.signal_job('s.keys', id('j'), 'gone')$$);
 SELECT attempt($$SELECT queen.signal_by_key('s.none', 'k', 's')$$);
 
 -- each step has its own key

@@ -347,7 +347,6 @@ SELECT attempts(
 	$$SELECT queen.peek_timer('timers', NULL)$$,
 	$$SELECT queen.peek_timer(NULL, 'k')$$,
 	$$SELECT queen.list_timers('timers', max_rows => 0)$$,
-	$$SELECT queen.list_timers('timers', max_rows => 100001)$$,
 	$$SELECT queen.list_timers('timers', max_rows => NULL)$$,
 	$$SELECT queen.list_timers('timers', after_key => '')$$,
 	$$SELECT queen.count_timers('timers', '')$$,

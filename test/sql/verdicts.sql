@@ -20,11 +20,14 @@ $$;
 CREATE FUNCTION taken(queue text) RETURNS text LANGUAGE sql AS $$
 	SELECT coalesce(string_agg(format('%s/%s', message, attempt), ' '), '-') FROM queen.dequeue(queue, 10, '1 h')
 $$;
+CREATE FUNCTION state_of(verdict text, id uuid, receipt uuid) RETURNS text LANGUAGE sql AS $$
+	SELECT left(a, 5) FROM attempt(format('SELECT queen.%s(%L, %L%s)', verdict, id, receipt, CASE verdict WHEN 'postpone' THEN ', ''0''' END)) a LIMIT 1
+$$;
 CREATE FUNCTION job(queue text) RETURNS jobs LANGUAGE sql AS $$ SELECT * FROM jobs j WHERE j.queue = job.queue $$;
 
 -- retry: the worker's delay, then the queue's, and a dead letter after the last attempt whatever the delay.
 SELECT count(queen.create_queue('vd retry', 'work', '{"max_delivery_attempts": 3, "retry_delay": "2 h"}')), count(queen.enqueue('vd retry', '1'));
-SELECT queen.retry(message_id, receipt, '1 year', 'busy'), queen.retry(message_id, receipt), ends_in((job(queue)).visible_at, '8640 h')
+SELECT queen.retry(message_id, receipt, '1 year', 'busy'), state_of('retry', message_id, receipt), ends_in((job(queue)).visible_at, '8640 h')
 FROM queen.dequeue('vd retry');
 SELECT grow_old('vd retry', '359 days'), taken('vd retry');
 CALL queen.maintain();
@@ -41,7 +44,7 @@ DO $$ BEGIN
 		ASSERT FOUND;
 	END LOOP;
 END $$;
-SELECT queen.postpone(message_id, receipt, '30 days'), queen.complete(message_id, receipt), ends_in((job(queue)).visible_at, '720 h')
+SELECT queen.postpone(message_id, receipt, '30 days'), state_of('complete', message_id, receipt), ends_in((job(queue)).visible_at, '720 h')
 FROM queen.dequeue('vd postpone');
 SELECT grow_old('vd postpone', '29 days'), taken('vd postpone');
 CALL queen.maintain();
@@ -53,7 +56,7 @@ SELECT queen.retry(message_id, receipt, '0', 'first') FROM queen.dequeue('vd sec
 SELECT attempt, queen.postpone(message_id, receipt, '0'), (job(queue)).last_error FROM queen.dequeue('vd second');
 SELECT taken('vd second');
 
--- The default time to live starts again after a delay. One that was chosen ends even during a delay, as on_expiry says.
+-- A time to live ends even during a delay, as on_expiry says. By default there is none.
 SELECT count(queen.create_queue('vd ttl', 'work', '{"keep_finished": "1 year"}'));
 SELECT count(queen.enqueue('vd ttl', '"default"')), count(queen.enqueue('vd ttl', '"retried"', ttl => '7 days')),
 	count(queen.enqueue('vd ttl', '"postponed"', ttl => '1 day')), count(queen.enqueue('vd ttl', '"came back"', ttl => '25 days'));
@@ -66,7 +69,8 @@ SELECT grow_old('vd ttl', '18 days');
 CALL queen.maintain();
 SELECT (job('vd ttl')).message, grow_old('vd ttl', '2 days');
 CALL queen.maintain();
-SELECT dead('vd ttl');
+SELECT dead('vd ttl'), taken('vd ttl');
+SELECT queen.complete(message_id, receipt) FROM job('vd ttl');
 SELECT count(queen.configure('vd ttl', '{"on_expiry": "dead"}')), count(queen.enqueue('vd ttl', '"kept"', ttl => '1 day'));
 SELECT queen.retry(message_id, receipt, '20 days', 'busy'), grow_old('vd ttl', '2 days') FROM queen.dequeue('vd ttl');
 CALL queen.maintain();
@@ -74,7 +78,7 @@ SELECT dead('vd ttl');
 
 -- fail is final, frees the dedup_key, and leaves no letter of a job that was replaced meanwhile.
 SELECT count(queen.create_queue('vd fail', 'work', '{"dedup_until": "window"}')), count(queen.enqueue('vd fail', '1', dedup_key => 'k'));
-SELECT queen.fail(message_id, receipt, 'no such user'), queen.fail(message_id, receipt) FROM queen.dequeue('vd fail');
+SELECT queen.fail(message_id, receipt, 'no such user'), state_of('fail', message_id, receipt) FROM queen.dequeue('vd fail');
 SELECT count(queen.enqueue('vd fail', '2', dedup_key => 'k'));
 SELECT * FROM queen.dequeue('vd fail', 1, '1 h') \gset job_
 SELECT count(queen.enqueue('vd fail', '3', dedup_key => 'k', on_duplicate => 'replace'));
@@ -85,6 +89,33 @@ SELECT count(queen.create_queue(u, 'work', jsonb_build_object('dedup_until', sub
 FROM unnest('{vd done, vd delivered}'::text[]) u;
 SELECT u, queen.postpone(message_id, receipt, '1 day'), queen.enqueue(u, '2', dedup_key => 'k') = message_id, taken(u)
 FROM unnest('{vd done, vd delivered}'::text[]) u, queen.dequeue(u);
+
+-- A receipt counts after its lease, until the next delivery.
+CREATE FUNCTION late(queue text, dedup_key text DEFAULT NULL) RETURNS jobs LANGUAGE sql AS $$
+	SELECT queen.enqueue(queue, '1', dedup_key => late.dedup_key);
+	SELECT queen.dequeue(queue);
+	SELECT grow_old(queue, '1 h');
+	SELECT job(queue)
+$$;
+CREATE TABLE late AS SELECT v, j.* FROM unnest('{complete, retry, postpone, fail}'::text[]) v, late('vd late ' || v) j;
+SELECT v, state_of(v, message_id, receipt), (queen.get_job(queue, message_id)).state FROM late;
+TRUNCATE late;
+INSERT INTO late SELECT v, j.* FROM unnest('{complete, retry, postpone, fail}'::text[]) v, late('vd overtaken ' || v) j;
+SELECT v, taken(queue), state_of(v, message_id, receipt) FROM late;
+SELECT queen.requeue(message_id, receipt), queen.change_visibility(message_id, receipt, '1 h'), queen.save_step(message_id, receipt, 's'),
+	queen.complete_batch(ARRAY[message_id], ARRAY[receipt]) FROM late LIMIT 1;
+SELECT * FROM late('vd late others') \gset job_
+SELECT queen.save_step(:'job_message_id', :'job_receipt', 's');
+SELECT ends_in(queen.change_visibility(:'job_message_id', :'job_receipt', '1 h'), '1 h'), taken('vd late others');
+SELECT grow_old('vd late others', '2 h');
+SELECT queen.requeue(:'job_message_id', :'job_receipt'), taken('vd late others');
+-- A late job's own next run is kept, whether it has a time, or is sent with the completion.
+SELECT * FROM late('vd late timed', 'k') \gset job_
+SELECT queen.enqueue('vd late timed', '2', dedup_key => 'k', deliver_at => now()) <> :'job_message_id';
+SELECT queen.complete(:'job_message_id', :'job_receipt'), taken('vd late timed');
+SELECT * FROM late('vd late next', 'k') \gset job_
+SELECT count(queen.enqueue('vd late next', '2', dedup_key => 'k')) \; SELECT queen.complete(:'job_message_id', :'job_receipt');
+SELECT taken('vd late next');
 
 -- A verdict is undone with its savepoint.
 SELECT count(queen.enqueue('vd undone', '1'));
@@ -141,7 +172,7 @@ BEGIN
 	RETURN all_delays;
 END
 $$;
-SELECT delays('vd doubles', '{"retry_delay_base": "3 h", "retry_delay_max": "10 days", "max_delivery_attempts": 10}');
+SELECT delays('vd doubles', '{"retry_delay_base": "3 h", "retry_delay_max": "10 days", "retry_jitter": 0, "max_delivery_attempts": 10}');
 SELECT count(*), min(d) >= 500, max(d) <= 1000, min(d) < 700, max(d) > 800
 FROM unnest(delays('vd jitter', '{"retry_delay_base": "1000 h", "retry_delay_max": "1000 h", "retry_jitter": 50, "max_delivery_attempts": 100}')) d;
 SELECT count(queen.create_queue('vd log', 'log', '{"retry_delay_base": "1 h", "retry_delay_max": "12 h"}')), count(queen.push('vd log', '1'));
@@ -152,14 +183,15 @@ SELECT blocked_until BETWEEN now() + '10 min' AND now() + '1 h' FROM cursors WHE
 \set id '''00000000-0000-7000-8000-000000000000'''
 SELECT attempts(
 	$$SELECT queen.configure('vd log', '{"retry_delay_max": "13 h"}')$$,
-	$$SELECT queen.configure('vd retry', '{"retry_delay_base": "2 min"}')$$,
+	$$SELECT queen.configure('vd retry', '{"retry_delay_base": "2 min", "retry_delay_max": "1 min"}')$$,
 	$$SELECT queen.configure('vd retry', '{"retry_jitter": 0.5}')$$,
 	format($$SELECT queen.retry(%1$L, %1$L, '-1 s')$$, :id),
 	format($$SELECT queen.postpone(%1$L, %1$L, '366 days')$$, :id),
 	format($$SELECT queen.postpone(%1$L, %1$L, NULL)$$, :id),
 	format($$SELECT queen.fail(%1$L, NULL)$$, :id),
 	format($$SELECT queen.complete_batch('{%1$s}', '{%1$s}', '{1, 2}')$$, :id));
-SELECT queen.complete(:id, :id), queen.retry(:id, :id), queen.postpone(:id, :id, '1 s'), queen.fail(:id, :id);
+SELECT state_of(v, :id, :id) FROM unnest('{complete, retry, postpone, fail}'::text[]) v;
+SELECT queen.complete(:id, :id);
 
 SELECT * FROM queen.verify() WHERE item NOT IN ('segment', 'start');
 SELECT bool_and(queen.drop_queue(queue)) FROM queen.describe_queues() WHERE queue LIKE 'vd %';

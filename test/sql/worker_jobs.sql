@@ -84,13 +84,13 @@ SELECT report('{"on": 11, "outcome": "retry", "error": "KeyError"}');
 SELECT message, attempts, error, headers ? 'queen_retries' FROM queen.search_dead('wj framework');
 
 -- It does not expire while it waits.
-SELECT new_queue('wj ttl', 0), count(queen.enqueue('wj ttl', '1', ttl => '1 h'));
+SELECT new_queue('wj ttl', 0, '{"message_ttl": "1 h"}'), count(queen.enqueue('wj ttl', '1', ttl => '1 h'));
 SELECT work('wj ttl');
 SELECT report('{"on": 1, "outcome": "retry", "extra_attempt": true}');
 SELECT expires_at > run_at FROM queen.list_jobs('wj ttl');
 
 -- It gives way to a duplicate that is yet to run, and does not lengthen the queue's delays.
-SELECT new_queue('wj twin', 0, '{"dedup_until": "delivered", "retry_delay": "exponential", "retry_delay_base": "1 h", "retry_delay_max": "1 day"}');
+SELECT new_queue('wj twin', 0, '{"dedup_until": "delivered", "retry_delay": "exponential", "retry_delay_base": "1 h", "retry_jitter": 0}');
 SELECT count(queen.enqueue('wj twin', to_jsonb(n), dedup_key => n::text)) FROM generate_series(1, 2) n;
 SELECT work('wj twin');
 SELECT count(queen.enqueue('wj twin', '11', dedup_key => '1'));

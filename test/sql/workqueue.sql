@@ -19,11 +19,19 @@ BEGIN
 	RETURN out;
 END
 $$;
-CREATE FUNCTION acked(which jsonb) RETURNS boolean LANGUAGE sql AS $$ SELECT queen.complete(message_id, receipt) FROM held WHERE message = which $$;
+-- False stands for QN001.
+CREATE FUNCTION verdict(id uuid, receipt uuid, retries boolean DEFAULT false, error text DEFAULT NULL) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN CASE WHEN retries THEN queen.retry(id, receipt, error => error) ELSE queen.complete(id, receipt) END OR NULL;
+EXCEPTION WHEN SQLSTATE 'QN001' THEN
+	RETURN false;
+END
+$$;
+CREATE FUNCTION acked(which jsonb) RETURNS boolean LANGUAGE sql AS $$ SELECT verdict(message_id, receipt) FROM held WHERE message = which $$;
 CREATE FUNCTION over(which jsonb) RETURNS boolean LANGUAGE sql AS
 	$$ SELECT queen.change_visibility(message_id, receipt, '0') IS NOT NULL FROM held WHERE message = which $$;
 CREATE FUNCTION rejected(which jsonb, error text DEFAULT NULL) RETURNS boolean LANGUAGE sql AS
-	$$ SELECT queen.retry(message_id, receipt, error => rejected.error) FROM held WHERE message = which $$;
+	$$ SELECT verdict(message_id, receipt, true, rejected.error) FROM held WHERE message = which $$;
 -- The jobs that are dead, and not yet dead letters.
 CREATE FUNCTION exhausted(queue text, priority text DEFAULT 'medium') RETURNS bigint LANGUAGE sql AS $$
 	SELECT count - (SELECT count(*) FROM queen.search_dead(queue, max_rows => 1000) d WHERE d.priority = exhausted.priority)
@@ -143,7 +151,7 @@ SELECT count(*) FROM queen.enqueue_batch('work jobs', '[]');
 -- A receipt is good once, for its message, in its tenant, as long as nobody else has the message, and in time.
 SELECT count(queen.enqueue('work jobs', '"x"')), count(queen.enqueue('work jobs', '"y"'));
 SELECT dequeued('work jobs', 2);
-SELECT queen.complete(x.message_id, y.receipt), queen.retry(x.message_id, y.receipt), queen.change_visibility(x.message_id, y.receipt, '1 s')
+SELECT verdict(x.message_id, y.receipt) AS complete, verdict(x.message_id, y.receipt, true) AS retry, queen.change_visibility(x.message_id, y.receipt, '1 s')
 FROM held x, held y WHERE x.message = '"x"' AND y.message = '"y"';
 SET queen.tenant = '00000000-0000-0000-0000-000000000001';
 SELECT acked('"x"'), rejected('"x"'), over('"x"');
@@ -151,7 +159,7 @@ RESET queen.tenant;
 SELECT over('"x"'), acked('"x"'), over('"x"'), rejected('"x"');
 CREATE TABLE stale AS SELECT * FROM held WHERE message = '"x"';
 SELECT dequeued('work jobs', 2);
-SELECT queen.complete(message_id, receipt), queen.retry(message_id, receipt), queen.change_visibility(message_id, receipt, '1 s') FROM stale;
+SELECT verdict(message_id, receipt) AS complete, verdict(message_id, receipt, true) AS retry, queen.change_visibility(message_id, receipt, '1 s') FROM stale;
 SELECT acked('"x"'), acked('"y"'), acked('"y"');
 
 -- One whose visibility is over comes before those that were never delivered, of its priority.
@@ -246,7 +254,7 @@ SELECT f.place, f.partition FROM queen.log_timers t, queen.find('work timers', t
 SELECT queen.fire_timers();
 SELECT verdict FROM queen.schedule('work timers', 'n', '"n"', delay => '0');
 SELECT queen.fire_timers();
-SELECT message, priority, headers, expires_at - enqueued_at AS ttl FROM queen.dequeue('work timers', 10, '1 h');
+SELECT message, priority, headers, nullif(expires_at, '9999-01-01 UTC') - enqueued_at AS ttl FROM queen.dequeue('work timers', 10, '1 h');
 SELECT attempts(
 	$$SELECT queen.schedule('work timers', 'p', '1', delay => '0', partition => 'p')$$,
 	$$SELECT queen.schedule('work timers', 'p', '1', delay => '0', partition => 'p', priority => 'low')$$,

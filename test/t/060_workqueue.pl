@@ -21,7 +21,7 @@ my $taken = sub { return $sql->($take->(@_)) };
 my $rolled_back = sub { return $sql->('BEGIN; ' . $take->(@_) . '; ROLLBACK') };
 my $dead = sub { return $sql->("SELECT coalesce(string_agg(message::text || '/' || attempts, ' ' ORDER BY dead_id), '') FROM queen.search_dead('$_[0]')") };
 # without a retry delay
-my $fill = sub { my ($queue, $n) = @_; $sql->("SELECT queen.create_queue('$queue', 'work', '{\"retry_delay\": 0}') WHERE NOT EXISTS (SELECT FROM queen.queues WHERE name = '$queue'); SELECT count(*) FROM queen.enqueue_batch('$queue', (SELECT jsonb_agg(i ORDER BY i) FROM generate_series(1, $n) i))") };
+my $fill = sub { my ($queue, $n) = @_; $sql->("SELECT queen.create_queue('$queue', 'work', '{\"retry_delay\": 0, \"max_delivery_attempts\": 5}') WHERE NOT EXISTS (SELECT FROM queen.queues WHERE name = '$queue'); SELECT count(*) FROM queen.enqueue_batch('$queue', (SELECT jsonb_agg(i ORDER BY i) FROM generate_series(1, $n) i))") };
 my $used = 'SELECT used, evicted, lost FROM queen.pg_stat_queen_aborted';
 
 sub session
@@ -217,21 +217,28 @@ is($sql->($take->('wait', 1, ", wait => '0.2 s'")), '', 'its time may be over');
 
 # ---- rows that a transaction has locked and then left unchanged ----
 
-# a receipt that is late when its wait for the row is over: until its transaction ends it hides the message
+# a dropped duplicate hides the job until its transaction ends
 foreach my $end ('COMMIT', 'ROLLBACK')
 {
-	$sql->("SELECT queen.enqueue('held', '\"$end\"'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.dequeue('held', 1, '2 s')");
-	$other->query_safe("BEGIN; SELECT queen.change_visibility(message_id, receipt, '1 h') FROM held");
-	my $slow = session();
-	$slow->query_until(qr/acknowledging/, "\\echo acknowledging\nBEGIN;\nSELECT 'late: ' || queen.complete(message_id, receipt) FROM held;\n");
-	wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%queen.complete(%' AND pid <> pg_backend_pid()", 'a late completion');
-	advance_clock(2.1, 'wall');
-	$other->query_safe('ROLLBACK');
-	like($slow->query('SELECT 1'), qr/late: false/, 'a receipt whose time came while it waited is none');
-	is($taken->('held', 1), '', '… but it has the row');
-	wakes("… until its $end", waiter('held'), sub { $slow->query_safe($end) }, "\"$end\"/2");
-	$slow->quit;
+	my $enqueue = "SELECT queen.enqueue('held', '\"$end\"', dedup_key => '$end')";
+
+	$sql->($enqueue);
+	$other->query_safe("BEGIN; $enqueue");
+	is($taken->('held', 1), '', 'a duplicate has the row');
+	wakes("… until its $end", waiter('held'), sub { $other->query_safe($end) }, "\"$end\"/1");
 }
+
+$sql->("SELECT queen.enqueue('held', '1'); TRUNCATE held; INSERT INTO held SELECT * FROM queen.dequeue('held', 1, '2 s')");
+$other->query_safe("BEGIN; SELECT queen.change_visibility(message_id, receipt, '1 h') FROM held");
+my $slow = session();
+$slow->query_until(qr/acknowledging/, "\\echo acknowledging\nBEGIN;\nSELECT 'late: ' || queen.complete(message_id, receipt) FROM held;\n");
+wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%queen.complete(%' AND pid <> pg_backend_pid()", 'a late completion');
+advance_clock(2.1, 'wall');
+$other->query_safe('ROLLBACK');
+like($slow->query('SELECT 1'), qr/late: true/, 'a receipt whose time came while it waited counts');
+is($taken->('held', 1), '', '… and hides the job');
+wakes('… until it is rolled back', waiter('held'), sub { $slow->query_safe('ROLLBACK') }, '1/2');
+$slow->quit;
 
 # what is not changed needs nothing of what it takes to write indexes; many letters need it once
 $sql->("SELECT queen.create_queue('once', 'work', '{\"max_delivery_attempts\": 1}'); CREATE INDEX extra ON queen.messages (shard)");

@@ -161,7 +161,7 @@ $snapshot->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 $worker->query(q{BEGIN; SELECT count(*) FROM queen.dequeue('drained')});
 $sql->(q{SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('drained', 10000)});
 cmp_ok(2 * $pages->(q{queen.list_jobs('drained', max_rows => 5)}), '<', $pages->(q{queen.list_jobs('drained', containing => '0')}), 'under a held snapshot, a page starts behind the finished jobs');
-is($list->('message, state', q{'drained'}) =~ s/\d+ ready, //gr, '1 running', '... and still finds what an open transaction runs');
+is($list->('message, state', q{'drained', max_rows => 100}) =~ s/\d+ ready, //gr, '1 running', '... and still finds what an open transaction runs');
 is($why->(q{'drained', containing => '1'}), '1 running', '... as does a search');
 $snapshot->quit;
 

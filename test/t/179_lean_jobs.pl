@@ -31,74 +31,58 @@ sub expiry_entries
 	return sql("REINDEX INDEX queen.messages_expires_at_idx; SELECT reltuples FROM pg_class WHERE relname = 'messages_expires_at_idx'");
 }
 
-# The rows that a statement finds by their ids.
-sub id_reads
-{
-	my $read = "SELECT FROM pg_stat_force_next_flush(); SELECT pg_stat_get_tuples_returned('queen.messages_pkey'::regclass)";
-	my ($before, $after) = split ' ', sql("$read; $_[0]; $read");
-
-	return $after - $before;
-}
-
 # ---- expiry ----
 
 sql(q{
-	SELECT queen.create_queue('forever', 'work', '{"message_ttl": "off"}');
-	SELECT queen.enqueue('forever', '"never"');
-	SELECT queen.enqueue('q', '"postponed"'), queen.enqueue('q', '"requeued"');
-	SELECT queen.postpone(message_id, receipt, '2 days') FROM queen.dequeue('q');
+	SELECT queen.create_queue('q', 'work', '{"message_ttl": "7 days", "on_expiry": "dead"}'), queen.create_queue('running', 'work', '{"message_ttl": "7 days"}');
+	SELECT queen.enqueue('forever', '"postponed"'), queen.enqueue('q', '"requeued"');
+	SELECT queen.postpone(message_id, receipt, '2 days') FROM queen.dequeue('forever');
 	SELECT queen.requeue(message_id, receipt) FROM queen.dequeue('q');
 	SELECT queen.enqueue_array('q', '{1}'), queen.enqueue_array('q', '{2}', key => 'k'), queen.enqueue('q', '"long"', ttl => '20 days');
 	SELECT queen.enqueue('q', '"extended"', dedup_key => 'd'), queen.enqueue('q', '0', dedup_key => 'd', ttl => '10 days');
-	SELECT queen.enqueue('q', '"shortened"'), queen.enqueue('running', '"leased"');
-	UPDATE queen.messages SET expires_at = expires_at - interval '6 days' WHERE message = '"shortened"'});
-is(expiry_entries(), 4, 'only jobs whose ttl is not the default have an entry in the index on expires_at');
+	SELECT queen.enqueue('forever', '"lifted"', dedup_key => 'd', ttl => '1 day'), queen.enqueue('forever', '0', dedup_key => 'd');
+	SELECT queen.enqueue('forever', '"never"'), queen.enqueue('forever', '"shortened"'), queen.enqueue('running', '"leased"');
+	UPDATE queen.messages SET expires_at = now() + '1 day' WHERE message = '"shortened"'});
+is(expiry_entries(), 7, 'only jobs with a time to live have an entry in the index on expires_at');
 pass_days(2);
 unlike(left(), qr/shortened/, 'a job expires at the time that SQL has given it');
 pass_days(4.99);
 sql("SELECT FROM queen.dequeue('running', 1, '6 h')");
-is(left(), '"never" "postponed" "requeued" 1 2 "long" "extended" "leased"', 'nothing expires early');
+is(left(), '"postponed" "requeued" 1 2 "long" "extended" "lifted" "never" "leased"', 'nothing expires early');
 pass_days(0.02);
-is(sql("SELECT count(*) FROM queen.list_jobs('q', 'expired')"), 3, 'jobs with the default ttl are listed as expired');
+is(sql("SELECT count(*) FROM queen.list_jobs('q', 'expired')"), 3, 'expired jobs are listed');
 fill('deep', 20000, ", ttl => '1 year'");
 is(sql("SELECT FROM queen.collect(); SELECT sum(expired) FROM queen.pg_stat_queen_queues WHERE queue = 'q'"), 3, 'and counted');
 sql("SELECT queen.drop_queue('deep')");
-is(left(), '"never" "postponed" "long" "extended" "leased"', 'they end, unless a consumer has them');
-is(sql("SELECT string_agg(message::text, ' ' ORDER BY dead_id) FROM queen.search_dead('q')"), '"shortened" "requeued" 1 2', 'as dead letters');
+is(left(), '"postponed" "long" "extended" "lifted" "never" "leased"', 'they end, unless a consumer has them');
+is(sql("SELECT string_agg(message::text, ' ' ORDER BY message) FROM queen.search_dead('q')"), '"requeued" 1 2', 'as on_expiry says');
 pass_days(1);
-is(left(), '"never" "postponed" "long" "extended"', 'the running one ends after its lease');
+is(left(), '"postponed" "long" "extended" "lifted" "never"', 'the running one ends after its lease');
 pass_days(3);
-is(left(), '"never" "long"', 'a postponement and a duplicate move the expiry');
+is(left(), '"postponed" "long" "lifted" "never"', 'a duplicate moves the expiry, or lifts it');
 
-# More than a step deletes, behind more than a step reads.
-fill('forever', 25000);
-fill('many', 2500);
+# More than a step deletes, behind more than a step writes: jobs with an expiry that version 1.4 gave them unasked.
+fill('forever', 2500);
+sql(q{UPDATE queen.messages SET expires_at = enqueued_at + '7 days', ttl_chosen = false WHERE message_text = '0'});
+fill('q', 2500);
 pass_days(8);
-sql('CALL queen.maintain(); CALL queen.maintain(); SELECT FROM pg_stat_force_next_flush()');
-is(sql("SELECT count(*) FROM queen.dead_letters WHERE queue = 'many'"), 2500, 'jobs expire behind many that live longer');
-cmp_ok(id_reads('SELECT FROM queen.collect()'), '<', 100, 'a collection does not read those again');
-pass_days(1);
-cmp_ok(id_reads('CALL queen.maintain()'), '<', 11000, 'and a cleanup only some');
-
-sql(q{SELECT queen.enqueue('q', '"unnoticed"'); CREATE TABLE saved AS SELECT * FROM queen.messages WHERE message = '"unnoticed"'});
-pass_days(8);
+is(sql("SELECT FROM queen.collect(); SELECT sum(expired) FROM queen.pg_stat_queen_queues WHERE queue = 'forever'"), 0, 'such an expiry does not count');
 sql('CALL queen.maintain(); CALL queen.maintain()');
-put_back();
-pass_days(1), sql('CALL queen.maintain()') foreach 1 .. 4;
-is(sql('SELECT count(*) FROM queen.messages JOIN saved USING (message_id); DROP TABLE saved'), 0, 'the next process goes on with the others');
+is(sql("SELECT count(*) FROM queen.dead_letters WHERE queue = 'q' AND message = '0'"), 2500, 'jobs expire behind those');
+is(sql("SELECT count FROM queen.count_jobs('forever', 'ready', containing => '0')") . ' ' . expiry_entries(), '2500 1', 'which stay, and leave the index');
 sql("SELECT queen.drop_queue('forever'), queen.drop_queue('q'); CALL queen.maintain()");
 
-sql("SELECT queen.enqueue('q', '1'); CREATE TABLE saved AS TABLE queen.messages");
+sql("SELECT queen.enqueue('q', '1', ttl => '7 days'); CREATE TABLE saved AS TABLE queen.messages");
 pass_days(8);
 sql('CALL queen.maintain(); CALL queen.maintain()');
 put_back();
 pass_days(1);
 is(left(), '', 'a job expires that was put back unnoticed');
-sql("UPDATE saved SET message_id = 'ff000000-0000-7000-8000-000000000000'; INSERT INTO queen.messages TABLE saved");
-like(sql('SELECT problem FROM queen.verify()'), qr/^expires at .*, which expires_by_id contradicts$/, 'verify finds an id that does not tell the expiry');
+sql('UPDATE saved SET expires_by_id = false; INSERT INTO queen.messages TABLE saved');
+like(sql('SELECT problem FROM queen.verify()'), qr/^expires at .*, which expires_by_id contradicts$/, 'verify finds an expiry that the index lacks');
 sql('UPDATE queen.messages SET expires_by_id = NULL; CALL queen.maintain()');
 
-sql("SELECT queen.enqueue_array('q', ARRAY['[1,2]'])");
+sql("SELECT queen.enqueue_array('q', ARRAY['[1,2]'], ttl => '7 days')");
 sql('CREATE DATABASE restored');
 system_or_bail('pg_dump', '-f', $node->basedir . '/dump.sql', $node->connstr($database));
 $database = 'restored';
@@ -113,12 +97,11 @@ sql('CREATE DATABASE added');
 $database = 'added';
 sql(q{
 	CREATE EXTENSION queen;
-	SELECT queen.create_queue('forever', 'work', '{"message_ttl": "off"}');
 	SELECT queen.enqueue('q', '"delivered"');
 	CREATE FUNCTION shorten() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.expires_at := NEW.enqueued_at + '1 day'; RETURN NEW; END $$;
 	CREATE TRIGGER shorten BEFORE INSERT OR UPDATE ON queen.messages FOR EACH ROW EXECUTE FUNCTION shorten();
 	SELECT FROM queen.dequeue('q');
-	SELECT queen.enqueue('q', '"new"'), queen.enqueue('forever', '"never"');
+	SELECT queen.enqueue('q', '"new"');
 	DROP TRIGGER shorten ON queen.messages});
 pass_days(2);
 is(left(), '', 'jobs expire at the time that a trigger has given them');

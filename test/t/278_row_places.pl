@@ -31,7 +31,7 @@ my $receipt = $session->query_safe(q{SELECT format('%L, %L', message_id, receipt
 
 $session->query_safe("BEGIN; SELECT queen.complete($receipt); ROLLBACK");
 start_over();
-is($session->query_safe("SELECT queen.complete($receipt)"), 'f', "a job's page has been cut off");
+is($session->query_safe("SELECT queen.requeue($receipt)"), 'f', "a job's page has been cut off");
 send_to('mail');
 is(jobs_of('mail'), 2, "a queue's page has been cut off");
 

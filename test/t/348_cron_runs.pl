@@ -119,6 +119,17 @@ is(problems('hung'), 'warning cron_runs_skipped rule', 'but for twice as long');
 sql(q{SELECT queen.drop_queue('hung')});
 is(sql(q{SELECT count(*) FROM queen.cron_runs}), 0, 'a dropped queue leaves no runs');
 
+# ---- missed runs
+
+declare_rule('late');
+sql(q{SELECT queen.declare_cron('dropped', 'rule', '@every 10m', '1', misfire => 'skip')});
+next_run(4 * 600);
+is(runs('late', 'outcome, skipped') . problems('late'), 'waiting, missed 3', 'after an outage, one run stands for the others, which are recorded');
+is(runs('dropped', 'outcome, skipped'), 'missed 4', 'as are those of a rule that drops them all');
+next_run(5000 * 600);
+is(runs('late', 'outcome, skipped'), 'waiting, missed 1000, waiting, missed 3', 'counting them has a limit');
+sql(q{SELECT queen.drop_queue('late'), queen.drop_queue('dropped')});
+
 # ---- pausing, as a producer
 
 declare_rule('paused');
@@ -141,10 +152,9 @@ like(($node->psql('postgres', q{SELECT queen.list_cron_runs('jobs', 'rule')}, ex
 
 # ---- logs
 
-like(($node->psql('postgres', q{SELECT queen.declare_cron('new', 'rule', '@every 10m', '1')}))[2], qr/WARNING: .* would create it as a log/,
-	'a rule warns before it makes a log');
+sql(q{SELECT queen.declare_cron('new', 'rule', '@every 10m', '1')});
 next_run();
-is(runs('new'), 'sent', 'whose runs are sent');
+is(runs('new'), 'sent', 'the runs of a log are sent');
 
 sql(q{UPDATE queen.cron_runs SET outcome = 'dead', is_open = true, finished_at = now() WHERE queue = 'new'});
 is(problems('new'), 'warning cron_run_failed rule', 'one that could not be delivered is a problem');

@@ -73,7 +73,7 @@ new_database('rules', q{
 sub send_keys { return "ARRAY(SELECT queen.push_batch('keyed', jsonb_agg(n), dedup_keys => jsonb_agg('k' || n)) FROM generate_series(1, $_[0]) n)" }
 foreach my $name (qw(plain widened))
 {
-	new_database($name, q{SELECT queen.create_queue('keyed', options => '{"dedup_window": "1 day"}'), queen.enqueue('jobs', '1'); SELECT } . send_keys(10));
+	new_database($name, q{SELECT queen.create_queue('keyed', options => '{"dedup_window": "1 day"}'), queen.enqueue('jobs', '1', ttl => '1 day'); SELECT } . send_keys(10));
 	sql("ALTER TABLE queen.$_ ADD mine int DEFAULT 1") foreach $name eq 'widened' ? qw(log_txns messages) : ();
 }
 
@@ -125,7 +125,7 @@ like(sql('SELECT string_agg(s::text, chr(10)) FROM queen.status() s'), qr/(?<!, 
 foreach my $name (qw(plain widened))
 {
 	update($name);
-	sql('SELECT ' . send_keys(20) . q{; SELECT queen.enqueue_array('jobs', '{2}')});
+	sql('SELECT ' . send_keys(20) . q{; SELECT queen.enqueue_array('jobs', '{2}', ttl => '1 day')});
 	is(sql('SELECT count(blob), count(*) - count(blob) FROM queen.log_txns'), '1|10', "$name: the runs and rows of keys");
 	is(sql('SELECT ' . send_keys(20) . q{ = array_agg(message_id ORDER BY message), count(*) FROM queen.peek('keyed', max_messages => 1000)}), 't|20', "$name: old and new keys count");
 	is(sql("SELECT count(*) FROM queen.peek('keyed', max_messages => 1000)"), 20, "$name: and no duplicate was stored");
