@@ -98,7 +98,9 @@ CREATE FUNCTION late(queue text, dedup_key text DEFAULT NULL) RETURNS jobs LANGU
 	SELECT job(queue)
 $$;
 CREATE TABLE late AS SELECT v, j.* FROM unnest('{complete, retry, postpone, fail}'::text[]) v, late('vd late ' || v) j;
-SELECT v, state_of(v, message_id, receipt), (queen.get_job(queue, message_id)).state FROM late;
+SELECT count(queen.configure('vd late retry', '{"retry_delay": "1 h"}'));
+SELECT v, state_of(v, message_id, receipt) FROM late;
+SELECT v, (SELECT j.state FROM queen.get_job(l.queue, l.message_id) j) FROM late l;
 TRUNCATE late;
 INSERT INTO late SELECT v, j.* FROM unnest('{complete, retry, postpone, fail}'::text[]) v, late('vd overtaken ' || v) j;
 SELECT v, taken(queue), state_of(v, message_id, receipt) FROM late;

@@ -135,7 +135,7 @@ sql("SELECT queen.drop_queue('sorted'); CALL queen.maintain()");
 
 # ---- a standby, which has no cleaner ----
 
-sql("SELECT queen.enqueue_array('spare', '{7}')");
+sql(q{SELECT queen.create_queue('spare', 'work', '{"message_ttl": "7 days", "on_expiry": "dead"}'), queen.enqueue_array('spare', '{7}')});
 $node->backup('base');
 my $standby = PostgreSQL::Test::Cluster->new('standby');
 $standby->init_from_backup($node, 'base', has_streaming => 1);
