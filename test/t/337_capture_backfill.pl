@@ -99,13 +99,13 @@ sql(q{SELECT queen.seek_to_end('big', 'test')});
 my ($skipped) = error_of(q{CALL queen.backfill('big', 'big', '{"resume": true}')}) =~ /resuming the backfill after (\d+) rows/;
 cmp_ok($skipped, '>', 0, 'an interrupted backfill has saved its position');
 is(sql(q{SELECT count(*), min((event #>> '{after, id}')::int) FROM fetch_events('big')}), (140000 - $skipped) . '|' . ($skipped + 1), 'and goes on from there');
-is(sql(q{SELECT more_options ? 'backfills' FROM queen.queues WHERE name = 'big'}), 'f', 'a finished one leaves no position');
+is(sql(q{SELECT coalesce(more_options ? 'backfills', false) FROM queen.queues WHERE name = 'big'}), 'f', 'a finished one leaves no position');
 interrupt();
 is(sent_by('{}'), 140000, 'without the option, it starts again');
 interrupt();
 sql(q{SELECT queen.drop_capture('big', 'big'); SELECT queen.declare_capture('big', 'big')});
 is(sent_by('{"resume": true}'), 140000, 'and after changes may have been missed');
-is(sql(q{SELECT more_options ? 'backfills' FROM queen.queues WHERE name = 'big'}), 'f', 'the position of the dropped capture is gone');
+is(sql(q{SELECT coalesce(more_options ? 'backfills', false) FROM queen.queues WHERE name = 'big'}), 'f', 'the position of the dropped capture is gone');
 
 # The first backfill gets far, while a later one stops at the first row.
 my $locker = background($node);
@@ -130,7 +130,7 @@ for my $statement (q{SELECT queen.unsubscribe('t', 'gone')}, q{SELECT queen.purg
 	cancel(start_backfill($statement =~ /gone/ ? q{'t', 't', '{"consumer_group": "gone"}'} : q{'t', 't'}));
 	$writer->query_safe('ROLLBACK');
 	sql("$statement; CALL queen.backfill('t', 't')");
-	is(sql(q{SELECT more_options ? 'backfills' FROM queen.queues WHERE name = 't'}), 'f', "no position remains after $statement");
+	is(sql(q{SELECT coalesce(more_options ? 'backfills', false) FROM queen.queues WHERE name = 't'}), 'f', "no position remains after $statement");
 }
 
 $writer->query_safe('BEGIN; UPDATE t SET v = 7 WHERE id = 2');
