@@ -215,10 +215,11 @@ sql(q{
 	CREATE PROCEDURE work() LANGUAGE plpgsql AS $$
 	DECLARE
 		job queen.delivery;
+		is_committed boolean := random() < 0.5;
 	BEGIN
 		SELECT * INTO job FROM queen.dequeue('load', 1, '1 h', '5 ms');
 		IF NOT FOUND THEN RETURN; END IF;
-		IF random() < 0.5 THEN COMMIT; END IF;
+		IF is_committed THEN COMMIT; END IF;
 		ASSERT pg_try_advisory_lock(1) OR pg_try_advisory_lock(2) OR pg_try_advisory_lock(3)
 			OR (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 1) < 3, 'max_in_flight is exceeded';
 		ASSERT pg_try_advisory_lock(0, (job.headers ->> 'queen_key')::int), 'max_in_flight_per_key is exceeded';
@@ -229,6 +230,8 @@ sql(q{
 				ELSE queen.complete(job.message_id, job.receipt) END;
 			EXIT WHEN random() < 0.8;
 			ROLLBACK;
+			-- otherwise that has also undone the delivery
+			EXIT WHEN NOT is_committed;
 		END LOOP;
 	END $$});
 finish_load(load($node, '-c 8 -t 200', work => 'CALL work()'), 'eight workers never exceed a limit');
