@@ -334,6 +334,7 @@ def node_away(servers: list[Server], p: Session, keys: list[str]) -> None:
     fresh = servers[0].proxy()
     check("pops go on", set(fresh.drain("away")), {keys[0], keys[2]})
     check("and warn", any("WARNING" in n and "node 1" in n for n in fresh.connection.notices))
+    fresh.rows("SELECT subscribe('away', 'new')")
     check("also for a new group", set(fresh.drain("away", "new")), {keys[0], keys[2]})
     check("enqueues go on", p.sqlstate("SELECT enqueue('w', '1') FROM generate_series(1, 30)"), "00000")
     check("except those that only one node may take",

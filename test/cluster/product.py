@@ -33,7 +33,7 @@ def values(proxy: Server, keys: list[str]) -> None:
 
 def malformed(node: Session, key: str) -> None:
     """Any role of a node can send it any text."""
-    request = f"9:push_many;1:0;1:0;1:0;---1:1;-4:fuzz;2[-4:\"ü\";---2[3#{'A' * 32}-{len(key)}:{key};"
+    request = f"9:push_many;1:0;1:0;1:0;---1:1;-4:fuzz;2[-4:\"ü\";---2[3#{'A' * 32}-{len(key)}:{key};-"
     check("a packed request", node.value("SELECT queen_node.serve(%s)", request)[:10], "1:0;1:1;2[")
     generator, refused = random.Random(1), 0
     for _ in range(1000):

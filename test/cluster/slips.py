@@ -1,5 +1,5 @@
 """Filters that are null, queen.skip, lists without max_rows, and refusals, through a proxy. Part of calls.py."""
-from servers import Session, check
+from servers import Session, check, until
 
 NOTHING = "(SELECT NULL::{} WHERE false)"
 
@@ -68,4 +68,16 @@ def refusals(p: Session) -> None:
           len(keys))
     p.rows("""SELECT create_queue('slipped jobs', 'work', '{"encrypted": true}')""")
     check("a node's refusal of a job arrives as it is", p.sqlstate("SELECT enqueue('slipped jobs', '1')"), "55000")
+    sealed = '{"queen_codec": "c", "json": "AA=="}'
+    p.rows("""SELECT enqueue_outbox('slipped jobs', '1'),
+        enqueue_outbox('slipped jobs', %s, type => 't', max_attempts => 3, dedup_key => 'k', dedup_window => '1 h')""",
+           sealed)
+    until("the outbox", lambda: p.column("SELECT last_error IS NOT NULL FROM outbox") == [True])
+    check("in the outbox it holds up no other job",
+          p.rows("SELECT max_attempts, headers ->> 'queen_type' FROM list_jobs('slipped jobs')"), [(3, "t")])
+    p.rows("DELETE FROM outbox")
+    p.rows("BEGIN; SELECT push_outbox('slips', %s)", sealed)
+    check("erase does not pass over an encrypted row of the outbox",
+          p.sqlstate("CALL erase('slips', containing => '1')"), "55000")
+    p.rows("ROLLBACK")
     p.rows("SELECT drop_queue('slips'), drop_queue('slipped jobs')")
