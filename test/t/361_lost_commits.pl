@@ -172,7 +172,7 @@ is(report($lost{last_step}, 'extend'), 'held', 'a job with a lost step stays wit
 is(report($lost{$_}, 'complete'), 'lost QN001', "a job cannot end without its $_") foreach qw(last_step failure);
 is(save($lost{next_step}, 'ship'), 'f', 'no step follows one that was lost');
 is(await_children($lost{children}), 'lost', 'nor does the wait for children, which would never end');
-is(complete($lost{completion}), 'f', 'nor does a completion');
+like(eval { complete($lost{completion}) } // $@, qr/the receipt of job \S+ is not valid/, 'nor does a completion');
 is(report($lost{$_}, 'requeue'), 'lost QN001', "its worker gives it back: $_") foreach qw(next_step children completion);
 is(next_delivery($lost{$_}), 1, "the job runs again in the same attempt: $_") foreach qw(whole last_step failure next_step children completion);
 is(report($lost{failed}, 'retry') . ' ' . next_delivery($lost{failed}), 'retrying 2', 'a failure counts all the same');

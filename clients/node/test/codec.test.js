@@ -186,7 +186,7 @@ test('the helpers for tests decode', (t) => withRollback(pool, async (tx) => {
 }));
 
 test('a client without a codec uses that of the worker, but only in its handlers', async (t) => {
-  const [queue, next, warnings] = [await workQueue(), await workQueue(), warningsOf(t)];
+  const [queue, next, warnings] = [await workQueue(), await workQueue({ encrypted: false }), warningsOf(t)];
   const [sent, finish, plain] = [gate(), gate(), new Queen(pool, { codec: null })];
   await secret.enqueue(queue, 'first');
   const running = createWorker(t, { codec }).work(queue, async (job) => {
