@@ -217,7 +217,7 @@ job_notes_cancelled(int64 log_id)
 
 	scan_open(&scan);
 	/* a wrong clock may have made the id */
-	scan_start_between(&scan, log_id, DT_NOBEGIN, GetCurrentTimestamp() + 20 * 365 * USECS_PER_DAY, bounds);
+	scan_start_between(&scan, log_id, time_of_nil_id, GetCurrentTimestamp() + 20 * 365 * USECS_PER_DAY, bounds);
 	while (index_scan_next(&scan))
 		if (job_note_is_row(scan.slot, JobNote::cancelled))
 			ids.append(uuid_from_datum(slot_datum(scan.slot, job_key_col_message_id)));
