@@ -74,6 +74,8 @@ is_plain_condition(const Node *condition)
 {
 	if (IsA(condition, NullTest))
 		return IsA(((const NullTest *) condition)->arg, Var) && !((const NullTest *) condition)->argisrow;
+	if (IsA(condition, BooleanTest))
+		return IsA(((const BooleanTest *) condition)->arg, Var);
 	if (!IsA(condition, OpExpr))
 		return false;
 
