@@ -404,7 +404,7 @@ def _(_):
     proxy.queen("signal", "-U", "sender", "steps", ids[0], "approval")
     proxy.error("signal", "-U", "sender", "steps", "--key", "a", "approval", status=5)
     contains(proxy.text("signal", "-U", "sender", "steps", "--key", "a", "approval", "--keep"), "Kept")
-    contains(proxy.error("signal", "-U", "sender", "steps", "--key", "c", "approval"), "no unfinished job")
+    contains(proxy.error("signal", "-U", "sender", "steps", "--key", "c", "approval"), "--missing-ok")
     for node in map(Member, nodes):
         node.sql("""SELECT queen.save_step(message_id, receipt, 'ship', '{}', '{"failure": 1}'),
             queen.fail(message_id, receipt, 'broken') FROM queen.dequeue('steps', 2)""")
