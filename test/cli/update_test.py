@@ -61,7 +61,7 @@ def old_options(db: Database) -> None:
                  "--defaults" if options else "QUEEN_DEFAULTS", "no longer needed")
     for words in ["work", "--help"], ["manual"], ["completion", "--", "work", "--"]:
         text = db.queen(*words).stdout.decode().replace("\\&", "").replace("\\", "")
-        assert "--retries" in text and "--defaults" not in text, words
+        assert "--results" in text and "--defaults" not in text, words
     for option in "--idempotency-key=content", "--on-410=retry", "--retries=queue":
         contains(db.error("work", "jobs", option, "--url", "http://127.0.0.1:1", status=2), option.partition("=")[0])
     contains(db.error("send", "jobs", "--exact-keys", "-m", "1", status=2), "--exact-keys")
