@@ -71,6 +71,7 @@ def test_a_task_that_cannot_be_decoded_is_dead_until_its_key_is_there(shop, work
 
 
 def test_a_worker_without_the_codec_makes_a_dead_letter(shop, solo):
+    sql("SELECT queen.configure(%s, %s)", solo.queue, json.dumps({"encrypted": False}))  # other tests share it
     job = job_in(solo.queue, shop.send_task("add", [1, 2], queue=solo.queue), "dead")
     assert "no codec is configured" in job["last_error"]
 

@@ -19,7 +19,8 @@ def worker():
         yield worker.ready()
 
 
-def test_a_task_has_its_name_as_its_type_however_it_is_sent(app, queue):
+def test_a_task_has_its_name_as_its_type_however_it_is_sent(app):
+    queue = create_queue(encrypted=False)
     for options in ({}, {"countdown": 3600}, {"serializer": "pickle"}, {"shadow": "sum"}):
         app.send_task("add", [1, 2], queue=queue, **options)
     group([app.signature("add", [1, 2], queue=queue)], app=app).delay()
