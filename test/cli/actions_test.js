@@ -71,7 +71,8 @@ test('dead letters', async (t) => {
   await act(page, 'retry-dead', { queue: 'mail', error: 'invalid' },
     { touches: '1 dead letter', fill: { delay: '1h' }, sql: /retry_dead\('mail', error => 'invalid', before => '.*', max_rows => 1, delay => '1h'\)/ });
   assert.equal(states(t, '{"to": "bob@"}'), 'scheduled');
-  await act(page, 'correct', { queue: 'orders', id: 3 }, { touches: '1 dead letter', fill: { payload: '\\x01' }, sql: /push_bytes.*x01.*delete_dead/ });
+  await act(page, 'correct', { queue: 'orders', id: 3 }, { touches: '1 dead letter', fill: { payload: '\\x01', out_of_order: 'yes' },
+    sql: /push_bytes.*x01.*delete_dead/ });
   assert.equal(t.sql("SELECT payload FROM queen.list_messages('orders', 1); SELECT FROM queen.search_dead('orders')"), '\\x01');
 });
 

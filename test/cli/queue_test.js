@@ -64,7 +64,7 @@ test('a queue is paused and resumed, and an option is changed', async (t) => {
   assert.equal(await textOf(page, 'h1'), 'mail');
   await confirm(page, link(page, '#options', 'Change visibility_timeout'), { value: '90 seconds' });
   assert.equal(await textOf(page, '.options div:has-text("visibility_timeout") dd'), '1m 30s');
-  assert.match(await textOf(page, '#options'), /on_expiry delete.*The default of 7 days .* ends in a dead letter/);
+  assert.match(await textOf(page, '#options'), /message_ttl off.*on_expiry delete/);
 });
 
 test('a key at its limit gets a higher one, and so does any other key', async (t) => {
