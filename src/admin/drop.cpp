@@ -33,7 +33,9 @@
 #include "timer_store/timer_rules.h"
 #include "upkeep/dropped.h"
 #include "workqueue/end/cleaner.h"
+#include "workqueue/end/dropped_log.h"
 #include "workqueue/end/ending.h"
+#include "workqueue/results/result_writes.h"
 
 namespace queen
 {
@@ -203,7 +205,7 @@ continue_offsets(const QueueRow *queue)
 void
 delete_delayed_jobs(Name name)
 {
-	if (!within_flush_timeout([&] { (void) timers_delete_of_queue(setting_tenant(), name, true, job_results_purge); }))
+	if (!within_flush_timeout([&] { (void) timers_delete_of_queue(setting_tenant(), name, true, results_purge); }))
 		ereport(
 			ERROR,
 			(errcode(errcode_flush_timeout),
@@ -218,6 +220,14 @@ end_cancelled_jobs(const QueueRow *queue)
 	if (queue->kind == QueueKind::work)
 		for (const core::Uuid &id : job_notes_cancelled(queue->log_id))
 			(void) noted_job_end(queue, id, JobNote::cancelled);
+}
+
+void
+end_jobs(const QueueRow *queue, JobEnd end)
+{
+	if (queue->kind == QueueKind::work)
+		messages_delete_with_results(&queue->tenant, queue->log_id, results_purge);
+	jobs_end_all(queue, end);
 }
 
 } // namespace
@@ -235,7 +245,7 @@ queue_drop(const pg_uuid_t *tenant, Name name)
 	if (found)
 	{
 		wait_for_writers(&queue);
-		jobs_end_all(&queue, JobEnd::dropped);
+		end_jobs(&queue, JobEnd::dropped);
 		group_delete_all(queue.queue_id);
 		overrides_delete_all(&queue);
 		dropped_file_log(&queue, true);
@@ -261,7 +271,7 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 	name = queue_argument(fcinfo, Right::admin);
 	/* do this before deleting the queue's row: a transaction that is firing one of these would wait for us */
 	waiting = rules_delete_of_queue(setting_tenant(), name) +
-			  timers_delete_of_queue(setting_tenant(), name, false, job_results_purge);
+			  timers_delete_of_queue(setting_tenant(), name, false, results_purge);
 	waiting += handlers_delete_of_queue(setting_tenant(), name);
 	found = queue_drop(setting_tenant(), name);
 	/* even a missing queue may have dead timers, and pushes in our buffer */
@@ -299,7 +309,7 @@ queen_purge_queue(PG_FUNCTION_ARGS)
 		if (queue.kind == QueueKind::work)
 			delete_delayed_jobs(name);
 		end_cancelled_jobs(&queue);
-		jobs_end_all(&queue, JobEnd::purged);
+		end_jobs(&queue, JobEnd::purged);
 		continue_offsets(&queue);
 		group_renew_all(queue.queue_id);
 		dropped_file_log(&queue, false);

@@ -83,19 +83,6 @@ wanted_capture(FunctionCallInfo fcinfo, Name queue, bool *is_changed)
 	return wanted;
 }
 
-void
-note_hazards(const Capture &capture)
-{
-	QueueRow queue;
-
-	queue_get(&capture.tenant, name_from_cstring(capture.queue), &queue);
-	if (queue.options.max_deliveries != unlimited_deliveries)
-		ereport(NOTICE,
-				(errmsg("queue \"%s\" may give up on an event that keeps failing", capture.queue),
-				 errhint("To keep a copy right, set max_deliveries to \"unlimited\" for the queue or its group.")));
-	capture_note_key(capture);
-}
-
 const char *
 problem_of(const Capture &capture)
 {
@@ -160,7 +147,7 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 	}
 	capture_create_queue(capture);
 	if (is_changed)
-		note_hazards(capture);
+		capture_note_key(capture);
 	PG_RETURN_BOOL(is_changed);
 }
 

@@ -53,6 +53,14 @@ message_id_minted_at(const core::Uuid &id)
 	return core::uuid7_is_one(id) ? ((int64) core::uuid7_millis(id) - epoch_difference_ms) * 1000 : DT_NOEND;
 }
 
+core::Uuid
+id_of_purge(TimestampTz at)
+{
+	const uint8 random[core::Uuid7Source::random_bytes] = {};
+
+	return core::Uuid7Source{}.mint((uint64) (at / 1000 + 1 + epoch_difference_ms), random);
+}
+
 Jsonb *
 messages_argument(FunctionCallInfo fcinfo, int argno, const char *single)
 {

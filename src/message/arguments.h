@@ -21,6 +21,9 @@ core::Uuid message_id_mint(uint64 ms);
 /* When it was minted; DT_NOEND for an id that is not one of ours. */
 TimestampTz message_id_minted_at(const core::Uuid &id);
 
+/* An id that stands for a purge in the place of a job's. message_id_minted_at gives a time just after the purge. */
+core::Uuid id_of_purge(TimestampTz at);
+
 /* The argument messages: a JSON array. 22004, 22023; single: the function for a single message. */
 Jsonb *messages_argument(FunctionCallInfo fcinfo, int argno, const char *single);
 

@@ -210,6 +210,15 @@ message_check_printable(StoredValue content, StoredValue headers)
 	check_new("message", {content, headers}, max_printed_message);
 }
 
+bool
+message_has_room(StoredValue content, StoredValue headers)
+{
+	constexpr Size limit = max_printed_message - surely_printable;
+
+	return content.bytes.size() + headers.bytes.size() + surely_printable <= core::frame_max_payload &&
+		   measure({content, headers}, limit).size <= limit;
+}
+
 void
 result_check_printable(Datum result)
 {

@@ -62,6 +62,9 @@ Size printed_size(StoredValue value, Size limit);
 /* For each new message. Includes message_check_size. */
 void message_check_printable(StoredValue content, StoredValue headers);
 
+/* Is it within those sizes, with room for the headers that queen adds? Does not raise. */
+bool message_has_room(StoredValue content, StoredValue headers);
+
 /* For a job's result, which is a jsonb, and for the text of an error. Each may be 0, or toasted. */
 void result_check_printable(Datum result);
 void error_check_printable(Datum error);

@@ -61,6 +61,8 @@ write_flaw(const JsonbValue *write)
 		position.type != jbvNull &&
 		(member.type == jbvNull || number < 0 || number > PG_INT32_MAX || number != std::floor(number)))
 		return "position needs a member, and must be an integer that is not negative";
+	if (member.type != jbvNull && ttl.type != jbvNull)
+		return "a member has no ttl";
 	if (JsonbValue given = ttl; ttl.type != jbvNull)
 		(void) result_expiry(&given, 0);
 	return nullptr;

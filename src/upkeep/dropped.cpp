@@ -11,7 +11,7 @@
 #include "log/segments/partition_lock.h"
 #include "server/processes/agenda.h"
 #include "server/tables/rewrites.h"
-#include "workqueue/end/cleaner.h"
+#include "workqueue/end/dropped_log.h"
 
 namespace queen
 {
@@ -123,8 +123,10 @@ clean_partition(int64 partition_id, StepBudget *budget)
 
 /* Resumes at partition *next: starting over would scan all the dead rows that an old snapshot retains. */
 bool
-clean_log(const pg_uuid_t *tenant, int64 log_id, int64 *next, StepBudget *budget)
+clean_log(const DetachedLog &log, int64 *next, StepBudget *budget)
 {
+	const int64 log_id = log.log_id;
+
 	for (;;)
 	{
 		Snapshot snapshot = register_snapshot_for({Table::log_partitions});
@@ -146,7 +148,7 @@ clean_log(const pg_uuid_t *tenant, int64 log_id, int64 *next, StepBudget *budget
 	if (!delete_rows(Table::log_starts, {1}, log_start_of_new(log_id), budget))
 		return false;
 	/* a commit that began before the drop may still be creating a partition */
-	return messages_delete_log(tenant, log_id, budget) && !row_exists(Table::log_partitions, {2, 1}, log_id);
+	return messages_delete_log(log, budget) && !row_exists(Table::log_partitions, {2, 1}, log_id);
 }
 
 /* Delete the rows that belong to the queue rather than its log. */
@@ -191,7 +193,8 @@ clean_entry(Relation table, IndexScan *scan, int64 *next_partition)
 	if (!nulls[col_partition_id])
 		done = clean_partition(DatumGetInt64(values[col_partition_id]), &budget);
 	else
-		done = clean_log(has_tenant ? DatumGetUUIDP(values[col_tenant]) : nullptr, DatumGetInt64(values[col_log_id]),
+		done = clean_log({DatumGetInt64(values[col_log_id]), has_tenant ? DatumGetUUIDP(values[col_tenant]) : nullptr,
+						  DatumGetTimestampTz(values[col_dropped_at])},
 						 next_partition, &budget) &&
 			   (nulls[col_queue_id] || clean_queue(DatumGetInt64(values[col_queue_id]), &budget));
 	if (done)

@@ -142,7 +142,7 @@ keep_earlier(PutTarget *target, KeyHolder *earlier, const WorkMessage *duplicate
 		survivor_merge_waiting(target, &earlier->row, duplicate);
 	if (may_be_running(earlier) && target->queue.options.dedup_until == DedupUntil::done &&
 		!earlier->key.is_in_own_window(target->now))
-		successor_remember(&target->queue, &earlier->row, duplicate);
+		successor_remember(&earlier->row, duplicate);
 }
 
 /* A jsonb, or 0. */
@@ -279,6 +279,14 @@ is_job_of_another(const core::Uuid &id, Oid role)
 						  GetUserNameFromId(role, false));
 }
 
+[[noreturn]] void
+raise_key_of_job_locked(const core::Uuid &id)
+{
+	ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not lock the dedup_key of job %s", uuid_text(id)),
+					errdetail("Another open transaction has used the same key."), errhint("Retry the transaction.")));
+	pg_unreachable();
+}
+
 enum class Reclaim
 {
 	done,
@@ -399,9 +407,7 @@ work_dedup_insist(PutTarget *target, const core::Uuid &hash, const core::Uuid &i
 	const Reclaim result = reclaim(target, hash, id);
 
 	if (result == Reclaim::busy)
-		ereport(ERROR,
-				(errcode(errcode_flush_timeout), errmsg("could not lock the dedup_key of dead job %s", uuid_text(id)),
-				 errdetail("Another open transaction has used the same key."), errhint("Retry the transaction.")));
+		raise_key_of_job_locked(id);
 	if (result == Reclaim::taken || (hash != core::Uuid{} && job_note_exists(target->queue.log_id, id, note_passed)))
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						errmsg("dead job %s has the same dedup_key as a newer job", uuid_text(id)),
@@ -434,15 +440,21 @@ work_dedup_continue(const QueueRow *queue, const core::Uuid &ended)
 	const WorkMessage *successor = successor_of(ended);
 	PutTarget target;
 
+	/* only a completion counts for one that was carried: an erasure must not bring the content back */
+	if (const WorkMessage *carried = successor == nullptr ? successor_carried(ended) : nullptr;
+		carried != nullptr && !job_note_exists(queue->log_id, ended, JobNote::lost))
+		successor = carried;
 	if (successor == nullptr)
 		return;
 
 	WorkMessage message = *successor;
+	bool refused = false;
 
 	successor_forget(ended);
 	put_open(&target, &queue->tenant, name_from_cstring(queue->name), false);
-	/* we have held the key's row since the duplicate was dropped */
-	if (!claim(&target, {}, &message))
+	if (!within_flush_timeout([&] { refused = claim(&target, {}, &message); }))
+		raise_key_of_job_locked(ended);
+	if (!refused)
 		put_message(&target, &message);
 	put_close(&target);
 }

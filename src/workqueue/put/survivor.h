@@ -25,16 +25,21 @@ void survivor_merge_running(PutTarget *target, const MessageRow *survivor, const
 
 /*
  * A job may enqueue its own next run before it is acknowledged. So a transaction remembers a duplicate that it dropped
- * for a running job, and enqueues it if it ends that job.
+ * for a running job, and enqueues it if it ends that job. The session that has taken the job remembers it beyond the
+ * commit. If that session ends first, the job is delivered again, and sends its next run again.
  */
-void successor_remember(const QueueRow *queue, const MessageRow *running, const WorkMessage *successor);
+void successor_remember(const MessageRow *running, const WorkMessage *successor);
 void successor_forget(const core::Uuid &running);
 
 /* Null if there is none. */
 const WorkMessage *successor_of(const core::Uuid &running);
 
-/* Before the commit: warn if a job of this session has sent a next run that will not be enqueued. */
-void successors_warn();
+/* The same from an earlier transaction of this session. */
+const WorkMessage *successor_carried(const core::Uuid &running);
+
+/* For put_participant: carry this transaction's successors beyond its commit. The second never raises. */
+void successors_carry();
+void successors_end_transaction(bool committed);
 
 } // namespace queen
 

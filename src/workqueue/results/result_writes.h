@@ -18,6 +18,9 @@ void results_write(const char *writes, const JobRef &job);
 /* Apply the news of job_results_end. */
 void results_end(const JobNews &news);
 
+/* Cancel the results in the headers of a job that a purge or drop deletes. If one is locked, the pulse does it later. */
+void results_purge(const pg_uuid_t *tenant, const core::Uuid &id, Datum headers);
+
 } // namespace queen
 
 #endif
