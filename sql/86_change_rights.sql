@@ -80,7 +80,7 @@ BEGIN
 	-- "public" in quotes is PUBLIC to GRANT all the same; no role can have that name, so the lookup rejects it
 	SELECT r.oid INTO grantee_id FROM pg_roles r WHERE r.rolname = role;
 	IF grantee_id IS NULL THEN
-		RAISE EXCEPTION 'role "%" does not exist', role USING ERRCODE = 'undefined_object',
+		RAISE EXCEPTION 'role "%" does not exist', left(role, 100) USING ERRCODE = 'undefined_object',
 			HINT = CASE WHEN role = 'public' THEN 'Nothing of queen is for PUBLIC: name roles.'
 				ELSE 'The name is taken as it is: no quotes, upper and lower case differ.' END;
 	END IF;

@@ -13,6 +13,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -52,7 +53,7 @@ void
 check_defaults_option(NullableDatum option)
 {
 	if (const char *value = option.isnull ? "1.4" : TextDatumGetCString(option.value); strcmp(value, "1.4") != 0)
-		raise_bad_option(psprintf("invalid value for option \"defaults\": \"%s\"", value),
+		raise_bad_option(psprintf("invalid value for option \"defaults\": \"%s\"", excerpt(value)),
 						 "The option is no longer needed. Leave it out.");
 }
 

@@ -13,6 +13,7 @@
 #include "server/settings.h"
 #include "server/tables/rewrites.h"
 #include "workqueue/rows/keys.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -52,8 +53,9 @@ find_option(const char *name)
 	for (const KeyOption &option : key_options)
 		if (strcmp(option.name, name) == 0)
 			return option;
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized option \"%s\" of a key", name),
-					errhint("Valid options are: max_in_flight_per_key, rate_limit_per_key, rate_interval_per_key.")));
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized option \"%s\" of a key", excerpt(name)),
+			 errhint("Valid options are: max_in_flight_per_key, rate_limit_per_key, rate_interval_per_key.")));
 	pg_unreachable();
 }
 
@@ -66,9 +68,14 @@ parse(const QueueRow *queue, const KeyOption &option, JsonbValue *value)
 	if (value->type == jbvNull)
 		return Override::inherited;
 	if (value->type == jbvNumeric && option.value == &Override::in_flight &&
-		DatumGetFloat8(DirectFunctionCall1(numeric_float8, NumericGetDatum(value->val.numeric))) == 0)
+		DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric))) == 0)
 		return 0;
-	queue_options_merge(&scratch, jsonb_with(nullptr, option.name, json_of(value)));
+	/* an array or object is refused whatever it holds, and may be too large to print */
+	const char *json = value->type != jbvBinary						   ? json_of(value)
+					   : JsonContainerIsObject(value->val.binary.data) ? "{}"
+																	   : "[]";
+
+	queue_options_merge(&scratch, jsonb_with(nullptr, option.name, json));
 	return per_key_options(&scratch).*option.value;
 }
 

@@ -12,6 +12,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -30,7 +31,7 @@ kind_argument(FunctionCallInfo fcinfo, int argno)
 	if (strcmp(kind, "work") == 0)
 		return QueueKind::work;
 	if (strcmp(kind, "log") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid queue kind \"%s\"", kind),
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid queue kind \"%s\"", excerpt(kind)),
 						errhint("Valid kinds are log and work.")));
 	return QueueKind::log;
 }

@@ -38,6 +38,7 @@ struct Redrive
 	bool to_group_only;
 	int64 delay; /* of jobs */
 	bool out_of_order;
+	Entrance entrance;
 	DeadScan scan;
 	int64 left; /* jobs that have lost a need */
 };
@@ -280,19 +281,23 @@ push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
 	else if (!slot->tts_isnull[dead_col_headers])
 		headers = DatumGetJsonbP(slot->tts_values[dead_col_headers]);
 	size = VARSIZE_ANY_EXHDR(DatumGetPointer(content));
-	message_check_size(size, headers);
 	if (work != nullptr)
 	{
+		headers = job_admit(redrive->entrance, {content, value_form(raw), headers, {}, JobOrigin::stored});
+
 		WorkMessage message = {id, letters[0].priority, 0, raw, content, headers};
 
 		message.postponed_by = redrive->delay;
 		message.flow = dead_flow(slot);
 		message.dedup_hash = dead_dedup_hash(slot);
-		job_move_from_dead(work, message);
+		job_move_from_dead(work, message, redrive->out_of_order);
 	}
 	else
+	{
+		message_check_size(size, headers);
 		push_buffer_add(push_target(scan->choice->queue, name_from_cstring(letters[0].partition)), &id, raw, headers,
 						VARDATA_ANY(DatumGetPointer(content)), size, nullptr, addressed);
+	}
 	ExecClearTuple(slot);
 }
 
@@ -410,7 +415,7 @@ queen_retry_dead(PG_FUNCTION_ARGS)
 	Redrive redrive = {dead_selection_arguments(fcinfo, arg_after_selection + 3, true),
 					   limit_argument(fcinfo, arg_after_selection), PG_GETARG_BOOL(arg_after_selection + 1),
 					   postponement_argument(fcinfo, arg_after_selection + 2),
-					   has_argument(fcinfo, arg_after_selection + 4) && PG_GETARG_BOOL(arg_after_selection + 4)};
+					   has_argument(fcinfo, arg_after_selection + 4) && PG_GETARG_BOOL(arg_after_selection + 4), entrance_of_call(fcinfo, Right::admin)};
 	const int64 count = send_again(&redrive);
 
 	if (count + redrive.left == 0)

@@ -107,7 +107,8 @@ corrected(const Run *run, const Job *job)
 												message.headers,
 												{},
 												is_changed ? JobOrigin::sent : JobOrigin::stored,
-												job->dedup_hash != core::Uuid{}});
+												job->dedup_hash != core::Uuid{},
+												correction->content == 0});
 	return message;
 }
 

@@ -19,6 +19,7 @@
 #include "server/tables/rewrites.h"
 #include "server/transactions/audit.h"
 #include "upkeep/retired_groups.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -55,13 +56,14 @@ start_argument(FunctionCallInfo fcinfo, int argno)
 		return start;
 
 	error_context_stack = &context;
-	start.at = DatumGetTimestampTz(
-		DirectFunctionCall3(timestamptz_in, CStringGetDatum(given), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
+	start.at = DatumGetTimestampTz(DirectFunctionCall3(timestamptz_in, CStringGetDatum(datetime_input(given)),
+													   ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
 	error_context_stack = context.previous;
 	start.has_time = true;
 	if (start.at > GetCurrentTimestamp())
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("start \"%s\" is in the future", given),
-						errhint("Use latest to get what is committed from now on.")));
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("start \"%s\" is in the future", excerpt(given)),
+				 errhint("Use latest to get what is committed from now on.")));
 	return start;
 }
 

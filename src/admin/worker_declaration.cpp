@@ -43,7 +43,7 @@ void
 read_defaults(Jsonb *given, Jsonb **defaults)
 {
 	constexpr JsonField kinds[] = {{"log", JSONBOID}, {"work", JSONBOID}};
-	const char *name = given != nullptr ? JsonbToCString(nullptr, &given->root, 0) : "";
+	const char *name = given != nullptr ? json_excerpt(given) : "";
 	NullableDatum fields[lengthof(kinds)];
 
 	/* workers of 1.4 send these, which are the server's defaults */

@@ -143,10 +143,9 @@ names_option(NullableDatum option, const char *name)
 		JsonbValue value;
 
 		if (!JsonbExtractScalar(&element->root, &value) || value.type != jbvString)
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("invalid value for option \"%s\": %s", name, JsonbToCString(nullptr, &given->root, 0)),
-					 errhint("Give an array of one or more strings.")));
+			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+							errmsg("invalid value for option \"%s\": %s", name, json_excerpt(given)),
+							errhint("Give an array of one or more strings.")));
 		names.append(pnstrdup(value.val.string.val, (Size) value.val.string.len));
 	}
 	return names;

@@ -14,6 +14,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -43,7 +44,8 @@ check_columns(const Capture &capture)
 
 			if (!HeapTupleIsValid(column) || !is_stored((Form_pg_attribute) GETSTRUCT(column)))
 				ereport(ERROR, (errcode(ERRCODE_UNDEFINED_COLUMN),
-								errmsg("table \"%s\" has no stored column \"%s\"", get_rel_name(capture.source), name),
+								errmsg("table \"%s\" has no stored column \"%s\"", get_rel_name(capture.source),
+									   excerpt(name)),
 								errhint("Give its exact name, without double quotes.")));
 		}
 }

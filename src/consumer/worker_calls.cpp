@@ -94,7 +94,7 @@ word_option(const WorkerCall *call, Option option, std::initializer_list<std::st
 	if (word == words.end())
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("invalid value \"%s\" for option \"%s\"",
-							   TextDatumGetCString(call->options[option].value), option_fields[option].name),
+							   excerpt(TextDatumGetCString(call->options[option].value)), option_fields[option].name),
 						errhint("Valid values are %s.", hint)));
 	return (int) (word - words.begin());
 }
@@ -121,7 +121,7 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 	for (Jsonb *take : json_array_read(json_field_jsonb(call->options[option_unanswered]), "unanswered"))
 		/* of many in a row, only the first can have reached the server */
 		if (news.unanswered.count < (int) lengthof(call->worker.unanswered))
-			news.unanswered.append((uint32) pg_strtoint32(JsonbToCString(nullptr, &take->root, 0)));
+			news.unanswered.append((uint32) pg_strtoint32(json_excerpt(take)));
 	/* the sweep that follows a goodbye would lock the rows of its reports, so finish notes it */
 	call->is_last = news.id != nullptr && news.stage == WorkerStage::stopped;
 	news.stage = Min(news.stage, WorkerStage::stopping);

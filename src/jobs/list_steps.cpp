@@ -15,6 +15,7 @@
 #include "server/rights/rights.h"
 #include "workqueue/flows/job_finder.h"
 #include "workqueue/steps/step_names.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -90,9 +91,9 @@ read_options(StepList *list)
 
 	list->only = (Only) (std::ranges::find(only_words, word) - only_words);
 	if (list->only == only_all)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for option \"only\"", word),
-				 errhint("Valid values are steps, jobs, unfinished, dead, and dependents.")));
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("invalid value \"%s\" for option \"only\"", excerpt(word)),
+						errhint("Valid values are steps, jobs, unfinished, dead, and dependents.")));
 }
 
 Cell

@@ -19,6 +19,7 @@
 #include "workqueue/end/history.h"
 #include "workqueue/put/dedup.h"
 #include "workqueue/rows/keys.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -188,8 +189,9 @@ is_oldest_first(FunctionCallInfo fcinfo)
 	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(arg_order_by));
 
 	if (strcmp(given, "newest") != 0 && strcmp(given, "oldest") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for order_by", given),
-						errhint("Valid values are newest and oldest.")));
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for order_by", excerpt(given)),
+				 errhint("Valid values are newest and oldest.")));
 	return strcmp(given, "oldest") == 0;
 }
 

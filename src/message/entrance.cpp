@@ -58,7 +58,7 @@ job_admit(const Entrance &entrance, const JobDraft &draft)
 	}
 	if (draft.origin == JobOrigin::sent)
 	{
-		if (const QueueRow *queue = entrance.queue; queue != nullptr && draft.content != 0 &&
+		if (const QueueRow *queue = entrance.queue; queue != nullptr && !draft.may_be_plain &&
 													encryption_check(entrance.name, queue->options.encrypted, content))
 			(void) encryption_begin(&queue->tenant, entrance.name);
 

@@ -51,6 +51,7 @@ struct JobDraft
 	OwnHeaders own;
 	JobOrigin origin;
 	bool has_dedup_key;
+	bool may_be_plain; /* in an encrypted queue: the content is stored already, or is the envelope of a group */
 };
 
 /* Check size and nesting (54000), and return the headers to store, which may be null. 22023 for bad reserved headers. */

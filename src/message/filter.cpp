@@ -61,10 +61,9 @@ void
 check_object(Jsonb *value, const char *what)
 {
 	if (value != nullptr && !JB_ROOT_IS_OBJECT(value))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("%s must be a JSON object, not %s", what, excerpt(JsonbToCString(nullptr, &value->root, 0))),
-				 errhint("Pass an object such as {\"customer\": 42}.")));
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("%s must be a JSON object, not %s", what, json_excerpt(value)),
+						errhint("Pass an object such as {\"customer\": 42}.")));
 }
 
 /* Every object contains the empty one, so that would select everything. */

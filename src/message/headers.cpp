@@ -85,7 +85,7 @@ headers_build(Jsonb *given, const OwnHeaders &own, Oid producer)
 	else if (jsonb_member(given, producer_header) != nullptr)
 		given = jsonb_without(given, producer_header);
 	if (own.max_attempts != 0)
-		add("queen_max_attempts", {jbvNumeric, {.numeric = int64_to_numeric(own.max_attempts)}});
+		add(max_attempts_header, {jbvNumeric, {.numeric = int64_to_numeric(own.max_attempts)}});
 	if (object.val.object.nPairs == 0)
 		return given;
 

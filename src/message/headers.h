@@ -12,6 +12,9 @@ namespace queen
 inline constexpr const char *key_header = "queen_key";
 inline constexpr const char *producer_header = "queen_producer";
 
+/* With it, a job overrides its queue's max_delivery_attempts. */
+inline constexpr const char *max_attempts_header = "queen_max_attempts";
+
 /* Lists the results that must end with the job, if no worker can say how. */
 inline constexpr const char *results_header = "queen_results";
 

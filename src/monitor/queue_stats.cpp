@@ -14,6 +14,7 @@
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/rewrites.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -270,7 +271,7 @@ order_argument(FunctionCallInfo fcinfo)
 	for (const char *order : orders)
 		if (strcmp(given, order) == 0)
 			return order[0];
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid order_by \"%s\"", given),
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid order_by \"%s\"", excerpt(given)),
 					errhint("Valid values are name, backlog, age, rate, and dead.")));
 	pg_unreachable();
 }

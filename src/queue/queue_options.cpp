@@ -69,6 +69,7 @@ constexpr Option all_options[] = {
 	 [](const QueueOptions *options) { return (int64) options->name; },   \
 	 [](QueueOptions *options, int64 value) { options->name = (option_type::type) value; }},
 #include "queue/queue_options.inc"
+#include "server/calls/clipping.h"
 #undef OPTION
 };
 
@@ -115,7 +116,7 @@ raise_option_type(const char *option, const JsonbValue *value, const char *expec
 double
 option_number(const JsonbValue *value)
 {
-	return DatumGetFloat8(DirectFunctionCall1(numeric_float8, NumericGetDatum(value->val.numeric)));
+	return DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric)));
 }
 
 char *
@@ -152,7 +153,7 @@ duration_option(const char *option, const JsonbValue *value, int64 least, int64 
 		int64 result;
 
 		error_context_stack = &context;
-		interval = DatumGetIntervalP(DirectFunctionCall3(interval_in, CStringGetDatum(string_of(value)),
+		interval = DatumGetIntervalP(DirectFunctionCall3(interval_in, CStringGetDatum(datetime_input(string_of(value))),
 														 ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
 		result = interval_in_range(interval, psprintf("option \"%s\" value", option), least, most);
 		error_context_stack = context.previous;
@@ -197,9 +198,9 @@ compression_option(const JsonbValue *value)
 			atoi(digits) <= core::zstd_level_max)
 			return atoi(digits);
 	}
-	ereport(ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for option \"compression\"", text),
-			 errhint("Valid values are \"none\", \"zstd\", and \"zstd:1\" to \"zstd:19\".")));
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("invalid value \"%s\" for option \"compression\"", excerpt(text)),
+					errhint("Valid values are \"none\", \"zstd\", and \"zstd:1\" to \"zstd:19\".")));
 	pg_unreachable();
 }
 
@@ -221,7 +222,7 @@ word_option(const char *option, const JsonbValue *value, std::span<const char *c
 		if (strcmp(string_of(value), words[i]) == 0)
 			return (int64) i;
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("invalid value \"%s\" for option \"%s\"", string_of(value), option),
+					errmsg("invalid value \"%s\" for option \"%s\"", excerpt(string_of(value)), option),
 					errhint("Valid values are %s.", listed("and"))));
 	pg_unreachable();
 }
@@ -364,7 +365,8 @@ find_option(const char *name, QueueKind kind)
 			appendStringInfo(&valid, "%s%s", valid.len > 0 ? ", " : "", option.name);
 		}
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("unrecognized option \"%s\" of a %s queue", name, kind == QueueKind::work ? "work" : "log"),
+					errmsg("unrecognized option \"%s\" of a %s queue", excerpt(name),
+						   kind == QueueKind::work ? "work" : "log"),
 					errhint("Valid options are: %s.", valid.data)));
 	pg_unreachable();
 }
@@ -480,7 +482,7 @@ library_defaults_parse(QueueKind kind, Jsonb *given)
 
 		if (!concerns_retries(option))
 			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-							errmsg("a library cannot have a default for option \"%s\"", name),
+							errmsg("a library cannot have a default for option \"%s\"", excerpt(name)),
 							errhint("It can for the number of attempts and the delays between them.")));
 		stored = jsonb_with(stored, name, psprintf("%lld", (long long) option.get(&alone.options)));
 	});

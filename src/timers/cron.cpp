@@ -20,6 +20,8 @@
 #include "timers/rule_options.h"
 #include "timers/timers.h"
 #include "workqueue/put/put.h"
+#include "server/calls/clipping.h"
+#include "workqueue/rows/keys.h"
 
 namespace queen
 {
@@ -82,7 +84,7 @@ misfire_argument(FunctionCallInfo fcinfo, int argno)
 		raise_null_argument("misfire");
 	misfire = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 	if (strcmp(misfire, "once") != 0 && strcmp(misfire, "skip") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid misfire \"%s\"", misfire),
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid misfire \"%s\"", excerpt(misfire)),
 						errhint("Valid values are once (one message for all missed occurrences) and skip (none).")));
 	return PG_GETARG_TEXT_PP(argno);
 }
@@ -111,16 +113,6 @@ require_work_queue(const TimerName *name)
 		raise_unknown_queue(name->queue);
 }
 
-/* The option is copied into the headers, where queen.job_type and the filters look for it. */
-void
-apply_type(RuleRow *row)
-{
-	Jsonb *headers = row->nulls[rule_col_headers] ? nullptr : DatumGetJsonbP(row->values[rule_col_headers]);
-
-	if (const Name type = rule_options_of(row).type; type.data != nullptr)
-		keyed_row_put(row, rule_col_headers, JsonbPGetDatum(headers_with_type(headers, type)));
-}
-
 /* Build a new rule's row, except for next_at, and its recurrence, counting from now. */
 void
 rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, RuleRow *row, Recurrence *recurrence)
@@ -139,7 +131,7 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	partition = name_argument(fcinfo, 6, "partition");
 	headers = headers_argument(fcinfo, 7);
 
-	const Name key = has_argument(fcinfo, 8) ? name_argument(fcinfo, 8, "key") : Name{};
+	const Name key = key_argument(fcinfo, 8);
 
 	if (Jsonb *options = rule_options_argument(fcinfo, options_arg))
 		keyed_row_put(row, rule_col_options, JsonbPGetDatum(options));
@@ -150,7 +142,7 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	Entrance entrance = entrance_of_call(fcinfo);
 
 	entrance.queue = exists ? &queue : nullptr;
-	headers = job_admit(entrance, {rule_content(row), value_form(row->nulls[rule_col_message]), headers, {.key = key}});
+	headers = job_admit(entrance, {rule_content(row), value_form(row->nulls[rule_col_message]), headers, {key, rule_options_of(row).type}});
 	if (exists && !is_default_partition(partition))
 		queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
 	recurrence_arguments(PG_GETARG_TEXT_PP(2), timezone, now, recurrence);
@@ -160,7 +152,6 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	keyed_row_put(row, rule_col_partition, name_datum(partition));
 	if (headers != nullptr)
 		keyed_row_put(row, rule_col_headers, JsonbPGetDatum(headers));
-	apply_type(row);
 	keyed_row_put(row, rule_col_anchor_at, TimestampTzGetDatum(now));
 	keyed_row_put(row, rule_col_created_at, TimestampTzGetDatum(now));
 	keyed_row_put(row, rule_col_updated_at, TimestampTzGetDatum(now));

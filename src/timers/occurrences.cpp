@@ -15,6 +15,7 @@
 #include "timers/timers.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/put/moves.h"
+#include "message/headers.h"
 
 namespace queen
 {
@@ -186,7 +187,9 @@ occurrence_headers(const RuleRow *rule, TimestampTz at, TimestampTz next)
 	Jsonb *headers = rule->nulls[rule_col_headers] ? nullptr : DatumGetJsonbP(rule->values[rule_col_headers]);
 	const char *key = json_string(TextDatumGetCString(rule->values[rule_col_key]));
 
-	return jsonb_with(headers_with_max_attempts(headers, rule_options_of(rule).max_attempts), cron_header,
+	if (const int32 max_attempts = rule_options_of(rule).max_attempts; max_attempts != 0)
+		headers = jsonb_with(headers, max_attempts_header, psprintf("%d", max_attempts));
+	return jsonb_with(headers, cron_header,
 					  psprintf("{\"timer_key\": %s, \"at\": %s, \"next\": %s}", key, json_time(at),
 							   next == DT_NOEND ? "null" : json_time(next)));
 }

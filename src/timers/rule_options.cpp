@@ -9,6 +9,7 @@
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "workqueue/put/dedup.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -36,7 +37,8 @@ skip_while_argument(FunctionCallInfo fcinfo, int argno)
 	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 
 	if (strcmp(given, "waiting") != 0 && strcmp(given, "unfinished") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for skip_while", given),
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("invalid value \"%s\" for skip_while", excerpt(given)),
 						errhint("Valid values are waiting and unfinished.")));
 	return given;
 }

@@ -17,6 +17,8 @@
 #include "timers/timers.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/put/put.h"
+#include "workqueue/rows/keys.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -42,7 +44,7 @@ mode_argument(FunctionCallInfo fcinfo, int argno)
 	if (strcmp(mode, "replace") == 0)
 		return Mode::replace;
 	if (strcmp(mode, "keep") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid mode \"%s\"", mode),
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid mode \"%s\"", excerpt(mode)),
 						errhint("Valid values are replace and keep.")));
 	return Mode::keep;
 }
@@ -132,11 +134,10 @@ schedule_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	message.raw = raw;
 	message.content = PointerGetDatum(PG_GETARG_VARLENA_P(2));
 	entrance.queue = exists ? &queue : nullptr;
-	message.headers = job_admit(
-		entrance, {message.content,
-				   value_form(raw),
-				   headers_argument(fcinfo, 8),
-				   {.key = has_argument(fcinfo, 10) ? name_argument(fcinfo, 10, "key") : Name{}, .is_traced = true}});
+	message.headers = job_admit(entrance, {message.content,
+										   value_form(raw),
+										   headers_argument(fcinfo, 8),
+										   {.key = key_argument(fcinfo, 10), .is_traced = true}});
 	message.id = message_id_mint(message_id_time());
 	verdict = schedule(&name, &message, mode, exists ? &queue : nullptr);
 	return timer_verdict_record(fcinfo, verdict, uuid_to_datum(message.id));

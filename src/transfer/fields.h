@@ -5,7 +5,7 @@
 #define QUEEN_TRANSFER_FIELDS_H
 
 #include "transfer/lines.h"
-#include "workqueue/put/key_holder.h"
+#include "workqueue/rows/job_notes.h"
 
 namespace queen
 {
@@ -51,7 +51,7 @@ struct LineFields
 extern const LineFields line_fields[(int) LineType::end + 1];
 
 inline constexpr JobNote job_notes[] = {JobNote::lost,	 JobNote::cancelled, JobNote::met,
-										JobNote::wanted, JobNote::replaced,	 note_passed};
+										JobNote::wanted, JobNote::replaced,	 JobNote::passed};
 inline constexpr const char *job_note_words[] = {"lost", "cancelled", "met", "wanted", "replaced", "passed"};
 
 } // namespace queen

@@ -11,6 +11,7 @@
 #include "log/segments/segment_rows.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -315,7 +316,7 @@ order_argument(FunctionCallInfo fcinfo)
 	if (strcmp(given, "oldest") == 0)
 		return Order::oldest;
 	if (strcmp(given, "partition") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid order_by \"%s\"", given),
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid order_by \"%s\"", excerpt(given)),
 						errhint("Valid values are newest, oldest, and partition.")));
 	return Order::partition;
 }

@@ -28,6 +28,24 @@ excerpt(const char *value)
 	return size <= 64 ? value : psprintf("%.*s...", clipped_length(value, size, 64), value);
 }
 
+/* For interval_in and timestamptz_in, which reject a longer text anyway, but quote all of it. */
+inline const char *
+datetime_input(const char *value)
+{
+	return strlen(value) <= 256 ? value : excerpt(value);
+}
+
+/* The server's input functions quote all of a value that they reject. A name of full length still fits here. */
+inline void
+clip_error(ErrorData *error)
+{
+	constexpr int most = 500;
+
+	for (char **text : {&error->message, &error->detail})
+		if (*text != nullptr && strlen(*text) > most)
+			*text = psprintf("%.*s...", clipped_length(*text, (int) strlen(*text), most), *text);
+}
+
 } // namespace queen
 
 #endif

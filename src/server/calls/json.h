@@ -4,7 +4,7 @@
 #ifndef QUEEN_SERVER_CALLS_JSON_H
 #define QUEEN_SERVER_CALLS_JSON_H
 
-#include "server/pg.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -55,6 +55,30 @@ inline char *
 json_of(JsonbValue *value)
 {
 	return JsonbToCString(nullptr, &JsonbValueToJsonb(value)->root, 0);
+}
+
+/* As much of it as an error message shows. A few kB of numbers such as 1e131071 would print as gigabytes. */
+inline const char *
+json_excerpt(JsonbValue value)
+{
+	constexpr int most = 256;
+
+	if (value.type == jbvBinary && JsonContainerIsScalar(value.val.binary.data))
+		(void) JsonbExtractScalar(value.val.binary.data, &value);
+	if (value.type == jbvBinary && value.val.binary.len > most)
+		return JsonContainerIsObject(value.val.binary.data) ? "{...}" : "[...]";
+	if (value.type == jbvString)
+		value.val.string.len = clipped_length(value.val.string.val, value.val.string.len, most);
+	return excerpt(json_of(&value));
+}
+
+inline const char *
+json_excerpt(Jsonb *whole)
+{
+	JsonbValue value;
+
+	JsonbToJsonbValue(whole, &value);
+	return json_excerpt(value);
 }
 
 /* Call visit(key, value) for each member of an object. */

@@ -5,7 +5,7 @@
  */
 #include "server/calls/json_fields.h"
 
-#include "server/calls/clipping.h"
+#include "server/calls/json.h"
 
 #include <algorithm>
 #include <array>
@@ -105,10 +105,8 @@ convert(JsonbValue *value, Oid type)
 								   : DirectFunctionCall1(numeric_int8, NumericGetDatum(value->val.numeric));
 	}
 
-	const char *shown = JsonbToCString(nullptr, &JsonbValueToJsonb(value)->root, 0);
-
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("value %.*s has the wrong type", clipped_length(shown, (int) strlen(shown), 64), shown)));
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("value %s has the wrong type", json_excerpt(*value))));
 	pg_unreachable();
 }
 

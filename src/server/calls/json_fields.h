@@ -6,6 +6,7 @@
 
 #include <string_view>
 
+#include "server/calls/clipping.h"
 #include "server/calls/errors.h"
 #include "server/pg.h"
 
@@ -95,6 +96,8 @@ amend_errors(Fn fn, Amend amend)
 		ErrorData *error = CopyErrorData();
 
 		FlushErrorState();
+		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_DATA_EXCEPTION)
+			clip_error(error);
 		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_OPERATOR_INTERVENTION)
 			amend(error);
 		ReThrowError(error);

@@ -41,9 +41,6 @@ bool noted_job_end(const QueueRow *queue, const core::Uuid &id, JobNote note);
 /* Might a user's trigger or constraint refuse the record of a job's end? */
 bool job_records_are_altered();
 
-/* Delete messages of a dropped log, as far as the budget allows. Returns true if none are left. */
-bool messages_delete_log(const pg_uuid_t *tenant, int64 log_id, StepBudget *budget);
-
 } // namespace queen
 
 #endif

@@ -137,7 +137,7 @@ run_outcome_of(JobEnd end)
 /* Every end of a single job passes here, whichever table held it. */
 void
 conclude(const QueueRow *queue, const core::Uuid &id, JobEnd end, bool may_hold_key, int16 flow = 0,
-		 bool is_dead = false)
+		 bool is_dead = false, TimestampTz completed_delivery = 0)
 {
 	ereport(DEBUG1, (errmsg_internal("queen: job of queue \"%s\" has ended: %s", queue->name, name_of(end)),
 					 errdetail_internal("Its id is %s.", uuid_text(id))));
@@ -147,7 +147,7 @@ conclude(const QueueRow *queue, const core::Uuid &id, JobEnd end, bool may_hold_
 	if (may_hold_key && end != JobEnd::completed && end != JobEnd::replaced)
 		job_note_add(queue->log_id, id, JobNote::lost);
 	if (!is_replacement(end))
-		job_ended_hook(queue, id);
+		job_ended_hook(queue, id, completed_delivery);
 }
 
 } // namespace
@@ -288,8 +288,11 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	Assert(end != JobEnd::none && row->log_id == queue->log_id);
 	if (const int32 tries = deliveries + row->returns.uncounted; tries > 0 && is_withdrawal(end))
 		type_note(queue, row, {JobOutcome::withdrawn, tries});
+	/* that note says that its replacement has other results */
 	if (end != JobEnd::completed && !row->nulls[message_col_headers])
-		job_results_end(&queue->tenant, {queue->queue_id, id}, row->values[message_col_headers], end,
+		job_results_end(&queue->tenant, {queue->queue_id, id}, row->values[message_col_headers],
+						end == JobEnd::replaced && job_note_exists(row->log_id, id, JobNote::lost) ? JobEnd::cancelled
+																								   : end,
 						end == JobEnd::exhausted || end == JobEnd::failed ? final_error(row) : 0);
 	if (!row->nulls[message_col_headers])
 		cron_run_end(
@@ -323,7 +326,8 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 		if (end == JobEnd::expired)
 			count(Event::discarded);
 	}
-	conclude(queue, id, end, true, row->flow, is_dead);
+	conclude(queue, id, end, true, row->flow, is_dead,
+			 end == JobEnd::completed ? DatumGetTimestampTz(row->values[message_col_delivered_at]) : 0);
 }
 
 void

@@ -10,6 +10,7 @@
 #include "workqueue/rows/message_rows.h"
 #include "workqueue/stats/type_notes.h"
 #include "workqueue/steps/step_rows.h"
+#include "message/headers.h"
 
 namespace queen
 {
@@ -29,9 +30,6 @@ enum class JobEnd
 	purged,
 	dropped,
 };
-
-/* The header with which a job overrides its queue's max_delivery_attempts. */
-inline constexpr const char *max_attempts_header = "queen_max_attempts";
 
 /* The header that counts the retries that a job's framework has decided on. Each adds one to the attempts allowed. */
 inline constexpr const char *retries_header = "queen_retries";
@@ -104,8 +102,11 @@ job_results_purge(const pg_uuid_t *tenant, const core::Uuid &id, Datum headers)
 /* job_end leaves this to the caller for a completed job that is needed. result is a jsonb, or 0. */
 void job_end_needed(const QueueRow *queue, const core::Uuid &id, const char *fate, Datum result);
 
-/* job_end calls this unless the job was replaced, so that put/dedup can enqueue its successor. Set by _PG_init. */
-using JobEndedHook = void (*)(const QueueRow *queue, const core::Uuid &id);
+/*
+ * job_end calls this unless the job was replaced, so that put/dedup can enqueue its successor. completed_delivery is the
+ * delivered_at of a completed job, or else 0. Set by _PG_init.
+ */
+using JobEndedHook = void (*)(const QueueRow *queue, const core::Uuid &id, TimestampTz completed_delivery);
 extern JobEndedHook job_ended_hook;
 
 /*

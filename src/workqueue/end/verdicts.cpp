@@ -159,7 +159,7 @@ revise(const MessageTable *messages, const QueueRow *queue, MessageRow *row, con
 								 value_form(column == message_col_payload, column == message_col_message_text),
 								 headers,
 								 {},
-								 content != 0 || revision->headers != nullptr ? JobOrigin::sent : JobOrigin::stored});
+								 content != 0 || revision->headers != nullptr ? JobOrigin::sent : JobOrigin::stored, !row->nulls[message_col_dedup_hash], content == 0});
 	row->values[message_col_headers] = PointerGetDatum(headers);
 	row->nulls[message_col_headers] = headers == nullptr;
 	if (revision->priority != 0)

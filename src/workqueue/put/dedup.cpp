@@ -25,6 +25,7 @@
 #include "workqueue/put/survivor.h"
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/receipts.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -156,15 +157,28 @@ headers_of_holder(const KeyHolder *holder)
 			   : holder->row.values[message_col_headers];
 }
 
-/* Of two duplicates one will never run, and nobody must wait for its results unless the other has the same. */
-void
-end_results_of_loser(const PutTarget *target, const core::Uuid &id, Datum headers, Datum of_survivor)
+bool
+has_other_results(Datum headers, Datum of_survivor)
 {
 	JsonbValue *own = headers != 0 ? jsonb_member(DatumGetJsonbP(headers), results_header) : nullptr;
 	JsonbValue *other =
 		own != nullptr && of_survivor != 0 ? jsonb_member(DatumGetJsonbP(of_survivor), results_header) : nullptr;
 
-	if (own != nullptr && (other == nullptr || strcmp(json_of(own), json_of(other)) != 0))
+	return own != nullptr && (other == nullptr || compareJsonbContainers(&JsonbValueToJsonb(own)->root,
+																		 &JsonbValueToJsonb(other)->root) != 0);
+}
+
+/* Of two duplicates one will never run, and nobody must wait for its results unless the other has the same. */
+void
+end_results_of_loser(const PutTarget *target, const core::Uuid &id, Datum headers, Datum of_survivor,
+					 bool is_running = false)
+{
+	if (!has_other_results(headers, of_survivor))
+		return;
+	/* its attempt may still succeed, so job_end decides by this note */
+	if (is_running)
+		job_note_add(target->queue.log_id, id, JobNote::lost);
+	else
 		job_results_end(&target->queue.tenant, {target->queue.queue_id, id}, headers, JobEnd::cancelled,
 						CStringGetTextDatum("the job gave way to another with the same dedup_key"));
 }
@@ -202,11 +216,12 @@ claim(PutTarget *target, const Uniqueness &unique, WorkMessage *message, int pat
 		key.enqueued_at = Max(key.enqueued_at, earlier.key.enqueued_at);
 	/* a cron rule's next run, which has no key by name, does not do the work of a dead one */
 	if (!refused && earlier.fate == Fate::lost && unique.key.data != nullptr)
-		job_note_add(target->queue.log_id, earlier.key.id, note_passed);
+		job_note_add(target->queue.log_id, earlier.key.id, JobNote::passed);
 	if (message->duplicate && action == DuplicateJob::drop)
 		end_results_of_loser(target, message->id, PointerGetDatum(message->headers), headers_of_holder(&earlier));
-	else if (message->duplicate && action == DuplicateJob::replace && earlier.fate != Fate::running)
-		end_results_of_loser(target, earlier.key.id, headers_of_holder(&earlier), PointerGetDatum(message->headers));
+	else if (message->duplicate && action == DuplicateJob::replace)
+		end_results_of_loser(target, earlier.key.id, headers_of_holder(&earlier), PointerGetDatum(message->headers),
+							 earlier.fate == Fate::running);
 	if (message->duplicate && action == DuplicateJob::replace)
 		replace_earlier(target, &earlier, message);
 	else if (message->duplicate && action == DuplicateJob::drop)
@@ -328,8 +343,9 @@ duplicate_job_argument(FunctionCallInfo fcinfo, int argno)
 	for (Size i = 0; i < lengthof(names); i++)
 		if (strcmp(given, names[i]) == 0)
 			return (DuplicateJob) i;
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for on_duplicate", given),
-					errhint("Valid values are drop, replace, and error.")));
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for on_duplicate", excerpt(given)),
+			 errhint("Valid values are drop, replace, and error.")));
 	pg_unreachable();
 }
 
@@ -408,7 +424,8 @@ work_dedup_insist(PutTarget *target, const core::Uuid &hash, const core::Uuid &i
 
 	if (result == Reclaim::busy)
 		raise_key_of_job_locked(id);
-	if (result == Reclaim::taken || (hash != core::Uuid{} && job_note_exists(target->queue.log_id, id, note_passed)))
+	if (result == Reclaim::taken ||
+		(hash != core::Uuid{} && job_note_exists(target->queue.log_id, id, JobNote::passed)))
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						errmsg("dead job %s has the same dedup_key as a newer job", uuid_text(id)),
 						errdetail("Its work may be done twice."),
@@ -435,15 +452,13 @@ work_dedup_has_passed(const QueueRow *queue, Name dedup_key, const core::Uuid &f
 }
 
 void
-work_dedup_continue(const QueueRow *queue, const core::Uuid &ended)
+work_dedup_continue(const QueueRow *queue, const core::Uuid &ended, TimestampTz completed_delivery)
 {
 	const WorkMessage *successor = successor_of(ended);
 	PutTarget target;
 
-	/* only a completion counts for one that was carried: an erasure must not bring the content back */
-	if (const WorkMessage *carried = successor == nullptr ? successor_carried(ended) : nullptr;
-		carried != nullptr && !job_note_exists(queue->log_id, ended, JobNote::lost))
-		successor = carried;
+	if (successor == nullptr)
+		successor = successor_carried(ended, completed_delivery);
 	if (successor == nullptr)
 		return;
 

@@ -18,6 +18,7 @@
 #include "server/tables/disk_reserve.h"
 #include "server/tables/index_writer.h"
 #include "workqueue/put/new_job.h"
+#include "workqueue/rows/keys.h"
 
 namespace queen
 {
@@ -85,7 +86,7 @@ admit(const Entrance &entrance, NewJob *job)
 OwnHeaders
 own_headers_arguments(FunctionCallInfo fcinfo, int key_argno, int type_argno, int max_attempts_argno)
 {
-	return {has_argument(fcinfo, key_argno) ? name_argument(fcinfo, key_argno, "key") : Name{},
+	return {key_argument(fcinfo, key_argno),
 			has_argument(fcinfo, type_argno) ? type_argument(fcinfo->args[type_argno]) : Name{},
 			max_attempts_argument(fcinfo, max_attempts_argno), true};
 }
@@ -444,7 +445,7 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 
 	common.message.priority = priority_argument(fcinfo, 2);
 	common.message.ttl = ttl_argument(fcinfo, 3);
-	common.own = {.key = has_argument(fcinfo, 4) ? name_argument(fcinfo, 4, "key") : Name{}, .is_traced = true};
+	common.own = {.key = key_argument(fcinfo, 4), .is_traced = true};
 
 	JsonbIterator *keys = keys_argument(fcinfo, 5, messages, "key");
 	JsonbIterator *dedup_keys = keys_argument(fcinfo, 6, messages, "dedup_key");

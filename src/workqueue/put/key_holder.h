@@ -6,12 +6,9 @@
 
 #include "timer_store/timer_rows.h"
 #include "workqueue/put/put.h"
-#include "workqueue/rows/job_notes.h"
 
 namespace queen
 {
-
-inline constexpr JobNote note_passed{0x60};
 
 /* A key with a window of its own stores the end of that, plus this, as its time. No wrong clock is so far ahead. */
 inline constexpr int64 job_window_shift = USECS_PER_DAY * 365 * 5000;

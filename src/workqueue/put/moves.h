@@ -33,7 +33,7 @@ job_move_from_timer(PutTarget *target, const WorkMessage &job)
 
 /* A dead job starts anew. It must not have been cancelled. Without out_of_order, see work_dedup_insist. */
 inline void
-job_move_from_dead(PutTarget *target, const WorkMessage &job, bool out_of_order = true)
+job_move_from_dead(PutTarget *target, const WorkMessage &job, bool out_of_order)
 {
 	job_notes_clear(target->queue.log_id, job.id);
 	(out_of_order ? work_dedup_reclaim : work_dedup_insist)(target, job.dedup_hash, job.id);

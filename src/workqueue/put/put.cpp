@@ -19,6 +19,7 @@
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/message_content.h"
 #include "workqueue/steps/step_rows.h"
+#include "server/calls/clipping.h"
 
 namespace queen
 {
@@ -196,7 +197,7 @@ priority_named(const char *given)
 	for (int16 priority = priority_low; priority <= priority_high; priority++)
 		if (strcmp(given, priority_text(priority)) == 0)
 			return priority;
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid priority \"%s\"", given),
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid priority \"%s\"", excerpt(given)),
 					errhint("Valid priorities are high, medium, and low.")));
 	pg_unreachable();
 }
@@ -223,12 +224,6 @@ max_attempts_argument(FunctionCallInfo fcinfo, int argno)
 	if (!has_argument(fcinfo, argno))
 		return 0;
 	return (int32) count_argument(fcinfo, argno, "max_attempts", 1, max_attempts_limit);
-}
-
-Jsonb *
-headers_with_max_attempts(Jsonb *headers, int32 max_attempts)
-{
-	return max_attempts != 0 ? jsonb_with(headers, max_attempts_header, psprintf("%d", max_attempts)) : headers;
 }
 
 } // namespace queen

@@ -78,9 +78,6 @@ int64 postponement_argument(FunctionCallInfo fcinfo, int argno);
 /* A job's own maximum of attempts; 0 when it is null. 22023. */
 int32 max_attempts_argument(FunctionCallInfo fcinfo, int argno);
 
-/* The headers, which may be null, with that maximum unless it is 0. */
-Jsonb *headers_with_max_attempts(Jsonb *headers, int32 max_attempts);
-
 } // namespace queen
 
 #endif

@@ -96,8 +96,8 @@ struct Remembered
 	core::Uuid running;
 	TransactionId xid; /* of the subtransaction, so that a rollback to a savepoint cancels it */
 	WorkMessage successor;
-	bool is_own;		  /* this session has taken the running job */
-	Remembered *previous; /* what such a rollback leaves */
+	TimestampTz own_delivery; /* its delivered_at if this session has taken the running job, or else 0 */
+	Remembered *previous;	  /* what such a rollback leaves */
 };
 
 /* In TopTransactionContext. */
@@ -120,9 +120,9 @@ create_table()
 
 /* A successor without content stands for none. */
 void
-remember(const core::Uuid &running, const WorkMessage &successor, bool is_own = false)
+remember(const core::Uuid &running, const WorkMessage &successor, TimestampTz own_delivery = 0)
 {
-	Remembered next = {running, GetCurrentTransactionId(), successor, is_own, nullptr};
+	Remembered next = {running, GetCurrentTransactionId(), successor, own_delivery, nullptr};
 
 	if (remembered == nullptr)
 		create_table();
@@ -158,6 +158,7 @@ copy_into(MemoryContext context, WorkMessage message)
 struct Carried
 {
 	core::Uuid running;
+	TimestampTz delivered_at;
 	WorkMessage successor;
 	Carried *next;
 };
@@ -216,7 +217,8 @@ successor_remember(const MessageRow *running, const WorkMessage *successor)
 		return;
 	next.priority = successor->priority;
 	next.order = 0;
-	remember(id, first == nullptr ? copy_into(TopTransactionContext, next) : next, is_own);
+	remember(id, first == nullptr ? copy_into(TopTransactionContext, next) : next,
+			 is_own ? DatumGetTimestampTz(running->values[message_col_delivered_at]) : 0);
 }
 
 void
@@ -238,10 +240,10 @@ successor_of(const core::Uuid &running)
 }
 
 const WorkMessage *
-successor_carried(const core::Uuid &running)
+successor_carried(const core::Uuid &running, TimestampTz delivered_at)
 {
 	for (const Carried *entry = carried.first; entry != nullptr; entry = entry->next)
-		if (entry->running == running)
+		if (entry->running == running && entry->delivered_at == delivered_at)
 			return &entry->successor;
 	return nullptr;
 }
@@ -257,11 +259,12 @@ successors_carry()
 		carried_sweep();
 	hash_seq_init(&all, remembered);
 	while (const void *found = hash_seq_search(&all))
-		if (const Remembered *entry = current_of((const Remembered *) found); entry != nullptr && entry->is_own)
+		if (const Remembered *entry = current_of((const Remembered *) found);
+			entry != nullptr && entry->own_delivery != 0)
 		{
 			auto *kept = (Carried *) MemoryContextAlloc(TopMemoryContext, sizeof(Carried));
 
-			*kept = {entry->running, copy_into(TopMemoryContext, entry->successor), carried.first};
+			*kept = {entry->running, entry->own_delivery, copy_into(TopMemoryContext, entry->successor), carried.first};
 			carried = {kept, carried.count + 1, carried.uncommitted + 1, carried.sweep_above};
 		}
 }

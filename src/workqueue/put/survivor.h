@@ -26,7 +26,7 @@ void survivor_merge_running(PutTarget *target, const MessageRow *survivor, const
 /*
  * A job may enqueue its own next run before it is acknowledged. So a transaction remembers a duplicate that it dropped
  * for a running job, and enqueues it if it ends that job. The session that has taken the job remembers it beyond the
- * commit. If that session ends first, the job is delivered again, and sends its next run again.
+ * commit, for that delivery's completion. A job that is delivered again sends its next run again.
  */
 void successor_remember(const MessageRow *running, const WorkMessage *successor);
 void successor_forget(const core::Uuid &running);
@@ -34,8 +34,8 @@ void successor_forget(const core::Uuid &running);
 /* Null if there is none. */
 const WorkMessage *successor_of(const core::Uuid &running);
 
-/* The same from an earlier transaction of this session. */
-const WorkMessage *successor_carried(const core::Uuid &running);
+/* The same from an earlier transaction of this session, during that delivery. */
+const WorkMessage *successor_carried(const core::Uuid &running, TimestampTz delivered_at);
 
 /* For put_participant: carry this transaction's successors beyond its commit. The second never raises. */
 void successors_carry();

@@ -424,10 +424,11 @@ send_group(const ResultWriter *writer, const FullGroup &full)
 	entrance.queue = &target.queue;
 
 	const JobOrigin origin = send.sender != nullptr ? JobOrigin::sent : JobOrigin::imported;
-	const WorkMessage job = {.id = message_id_mint(message_id_time()),
-							 .priority = priority_high,
-							 .content = message,
-							 .headers = job_admit(entrance, {message, ValueForm::jsonb, send.headers, {}, origin})};
+	const WorkMessage job = {
+		.id = message_id_mint(message_id_time()),
+		.priority = priority_high,
+		.content = message,
+		.headers = job_admit(entrance, {message, ValueForm::jsonb, send.headers, {}, origin, false, true})};
 
 	put_message(&target, &job);
 	put_close(&target);

@@ -16,6 +16,13 @@ namespace queen
 
 inline constexpr int64 last_key_hash = INT64CONST(1) << 62;
 
+/* The argument "key"; its data is null if it is not given. */
+inline Name
+key_argument(FunctionCallInfo fcinfo, int argno)
+{
+	return has_argument(fcinfo, argno) ? name_argument(fcinfo, argno, "key") : Name{};
+}
+
 /* Its data is null if there is no key. */
 inline Name
 key_of(Jsonb *headers)
