@@ -21,6 +21,8 @@ step a_commit	{ COMMIT; }
 step a_rollback	{ ROLLBACK; }
 step purge		{ SELECT queen.purge_queue('q'); }
 step retry_dead	{ SELECT queen.retry_dead('q', before => 'infinity'); }
+step try_dead	{ DO $$ BEGIN PERFORM queen.retry_dead('q', before => 'infinity'); EXCEPTION WHEN SQLSTATE 'QN002' THEN RAISE NOTICE 'QN002'; END $$; }
+step force_dead	{ SELECT queen.retry_dead('q', before => 'infinity', out_of_order => true); }
 
 session producer
 step put		{ SELECT put(3); }
@@ -47,6 +49,6 @@ permutation run o_begin o_put put a_begin cancel a_put o_put o_commit a_commit j
 permutation run take o_begin o_put a_begin force a_put complete o_commit a_commit jobs
 permutation run take o_begin o_put a_begin cancel a_put o_cancel o_put o_commit a_rollback fail jobs
 # A revival does not wait for good for a producer, which may be waiting for another of its keys.
-permutation run take fail o_begin o_put retry_dead o_commit jobs
+permutation run take fail o_begin o_put try_dead force_dead o_commit jobs
 # A job that was buried while it was being cancelled stays cancelled through a purge.
 permutation run take a_begin cancel fail a_commit purge retry_dead jobs

@@ -12,7 +12,7 @@ SELECT queen.create_queue('q', 'work', '{"dedup_until": "window", "dedup_window"
 
 SELECT send('shop.tasks.mail', '1') AS old, send('Shop::Bill', 'a:2') AS other \gset
 SELECT send('shop.tasks.mail', 'mail:1') = :'old', send('Shop::Bill', 'Shop::Bill:a:2') = :'other';
-SELECT queen.signal_by_key('q', 'mail:1', 's'), queen.signal_by_key('q', 'sms:1', 's');
+SELECT queen.signal_by_key('q', 'mail:1', 's'), queen.signal_by_key('q', 'sms:1', 's', options => '{"missing_ok": true}');
 -- another type's key, and a prefix that is not the job's type
 SELECT send('sms', 'sms:1') = :'old', send('sms', 'mail:3') = send('mail', '3');
 -- the type of a job that is gone is unknown, so its key drops nothing else

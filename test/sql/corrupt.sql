@@ -60,12 +60,14 @@ SELECT name, array_agg(m.msg_offset) FROM kinds, queen.peek('corrupt', name, 20,
 CREATE FUNCTION noise(seed int) RETURNS bytea LANGUAGE sql AS $$ SELECT string_agg(sha512(convert_to(seed || ' ' || i, 'UTF8')), '' ORDER BY i) FROM generate_series(1, 400) i $$;
 SELECT count(queen.push_bytes('corrupt', noise(i), 'blocks of it')) FROM generate_series(0, 19) i;
 SELECT damage('blocks of it', 0, 'test_corrupt.flip(blob, length(blob) - 5)');
+SELECT queen.subscribe('corrupt', 'blocks');
 SELECT count(*) FROM queen.pop('corrupt', 'blocks', 3, 'blocks of it');
 SELECT attempt($$SELECT queen.peek('corrupt', 'blocks of it', max_messages => 100)$$);
 SELECT attempt($$SELECT queen.peek('corrupt', 'blocks of it', 19, 1)$$);
 
 -- A pop over all partitions tells of the damage; the consumer of another partition or queue is not concerned.
 SELECT DISTINCT left(a, 6) AS sqlstate FROM attempt($$SELECT queen.pop('corrupt', 'default', 100000, max_partitions => 1000)$$) a WHERE a NOT LIKE ' %';
+SELECT queen.subscribe('corrupt', 'another');
 SELECT count(*) FROM queen.pop('corrupt', 'another', 100, 'fine');
 SELECT count(queen.push('corrupt other', '1'));
 SELECT count(*) FROM queen.pop('corrupt other');
@@ -79,6 +81,7 @@ SELECT count(*) FROM take('corrupt', 'nack', 3, 'nack');
 SELECT damage('nack', 0, 'test_corrupt.flip(blob, length(blob) - 5)');
 SELECT attempt('SELECT queen.nack(lease(), dead => true)');
 SELECT queen.nack(lease(), 1, delay => '0');
+SELECT queen.subscribe('corrupt', 'nack');
 SELECT attempt($$SELECT queen.pop('corrupt', 'nack', 3, 'nack')$$);
 SELECT committed, lease IS NOT NULL AS leased FROM cursors WHERE queue = 'corrupt' AND consumer_group = 'nack';
 

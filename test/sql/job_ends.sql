@@ -32,7 +32,7 @@ BEGIN
 END
 $$;
 
--- Only a time to live that somebody chose deletes a job, even one of 7 days. Others become dead letters, also in a paused queue.
+-- Only a time to live that somebody chose ends a job, even one of 7 days, also in a paused queue.
 SELECT count(queen.create_queue(q, 'work', o::jsonb)) FROM (VALUES ('e default', '{}'), ('e chosen', '{"message_ttl": "7 days"}'),
 	('e dead', '{"message_ttl": "1 day", "on_expiry": "dead"}'), ('e off', '{"message_ttl": "off"}')) v (q, o);
 CREATE VIEW expiring AS SELECT queue FROM queen.describe_queues() WHERE queue LIKE 'e %' ORDER BY queue COLLATE "C";
@@ -54,6 +54,7 @@ SELECT dead('x6');
 
 -- a job whose dead letter is refused stays, and holds up no other
 ALTER TABLE queen.dead_letters ADD CONSTRAINT refuses CHECK (message <> '"refused"');
+SELECT queen.create_queue('x0', 'work', '{"message_ttl": "7 days", "on_expiry": "dead"}');
 SELECT count(*) FROM queen.enqueue_batch('x0', '["refused", "accepted"]');
 SELECT grow_old('x0', '8 days');
 \set VERBOSITY sqlstate
@@ -121,8 +122,8 @@ SELECT count(*) FROM queen.verify() WHERE object ~ ANY (SELECT 'log ' || log_id 
 CREATE FUNCTION add(queue text, message text, priority text DEFAULT 'medium', ttl interval DEFAULT NULL, delay interval DEFAULT NULL)
 RETURNS void LANGUAGE sql AS $$ SELECT queen.enqueue(queue, to_jsonb(message), priority, ttl, delay => delay, dedup_key => 'k') $$;
 CREATE FUNCTION terms(of_queue text) RETURNS SETOF text LANGUAGE sql AS $$
-	SELECT concat_ws(' ', message, 'priority', priority, 'lives', date_trunc('hour', expires_at - enqueued_at + '30 min'),
-		CASE WHEN ttl_chosen THEN 'by choice' END) FROM jobs WHERE queue = of_queue
+	SELECT concat_ws(' ', message, 'priority', priority, 'lives',
+		CASE WHEN expires_at > '9000-01-01' THEN 'for ever' ELSE date_trunc('hour', expires_at - enqueued_at + '30 min')::text END) FROM jobs WHERE queue = of_queue
 	UNION ALL
 	SELECT concat_ws(' ', message, 'priority', priority, 'in', date_trunc('hour', deliver_at - created_at + '30 min'),
 		'lives ' || date_trunc('hour', ttl * interval '1 us' + '30 min')) FROM queen.log_timers WHERE queue = of_queue
@@ -180,7 +181,7 @@ SELECT message_id, receipt FROM queen.dequeue('chain', 1, '1 h') \gset
 SELECT add('chain', '5', delay => '1 h');
 SELECT queen.complete(:'message_id', :'receipt'), add('chain', 'duplicate', delay => '2 h');
 SELECT terms('chain');
--- also after its timeout, in the transaction that took it; in another, the job runs again instead
+-- also after its timeout, in the transaction that took it or in another
 SELECT add('slow chain', '1');
 BEGIN;
 SELECT message_id, receipt FROM queen.dequeue('slow chain', 1, '1 h') \gset

@@ -23,7 +23,7 @@ BEGIN
 		CASE step
 			WHEN 'add', 'delay' THEN
 				PERFORM queen.create_queue(q, 'work',
-					'{"max_delivery_attempts": 2, "retry_delay": "1 h", "message_ttl": "1 day", "keep_finished": "1 day"}');
+					'{"max_delivery_attempts": 2, "retry_delay": "1 h", "message_ttl": "1 day", "keep_finished": "1 day", "dead_retention": "14 days"}');
 				id := queen.enqueue(q, '"old"', dedup_key => 'k', delay => CASE step WHEN 'delay' THEN interval '1 h' END);
 				INSERT INTO first_jobs VALUES (q, id);
 			WHEN 'drop', 'replace' THEN
@@ -42,7 +42,8 @@ BEGIN
 			WHEN 'cancel_timer' THEN said := queen.cancel(q, id::text);
 			WHEN 'put_off' THEN PERFORM queen.run_job(q, id, '1 h');
 			WHEN 'run' THEN said := queen.run_job(q, id);
-			WHEN 'retry_dead', 'delete_dead' THEN EXECUTE format('SELECT queen.%s(%L, before => ''infinity'')', step, q);
+			WHEN 'retry_dead' THEN PERFORM queen.retry_dead(q, before => 'infinity', out_of_order => true);
+			WHEN 'delete_dead' THEN PERFORM queen.delete_dead(q, before => 'infinity');
 			WHEN 'purge_queue', 'drop_queue' THEN EXECUTE format('SELECT queen.%s(%L)', step, q);
 			WHEN 'rot' THEN UPDATE queen.dead_letters SET dead_at = dead_at - interval '1 year' WHERE queue = q;
 			WHEN 'look' THEN SELECT state || ' ' || attempts INTO said FROM queen.get_job(q, id);
@@ -109,7 +110,7 @@ FROM (VALUES (1, 'add retry', 'medium', '50 min', 'drop'), (2, 'add retry', 'med
 -- A replacement does not renew the one requeue through which a job keeps its place.
 SELECT act('js turns', 'add'), count(queen.enqueue('js turns', '"other"'));
 SELECT act('js turns', 'requeue replace complete drain');
--- A job that has waited for most of the default time to live gets that of its duplicate.
+-- A job without a time to live stands for a duplicate however long it has waited.
 SELECT count(queen.enqueue('js aged', '"old"', dedup_key => 'k'));
 SELECT act('js aged', 'days days days drop days drain');
 
@@ -125,7 +126,9 @@ SELECT act('js skip', 'hours fire doom hours fire drain');
 \c
 SET search_path = :schema;
 \set VERBOSITY terse
-SELECT act('js slip', 'add cancel_timer'), queen.cancel('js cron', 'a'), queen.cancel('js slip', gen_random_uuid()::text);
+SELECT act('js slip', 'add'), queen.cancel('js slip', gen_random_uuid()::text);
+SELECT left(answer, 5) FROM unnest(ARRAY[$$SELECT act('js slip', 'cancel_timer')$$, $$SELECT queen.cancel('js cron', 'a')$$]) statement, attempt(statement) answer
+WHERE answer NOT LIKE ' %';
 SELECT act('js slip', 'take');
 SELECT count(queen.enqueue('js slip', '"next"', dedup_key => 'k', deliver_at => now()));
 SELECT count(queen.enqueue('js slip', '"last"', dedup_key => 'k')), count(queen.complete(message_id, receipt)) FROM queen.dequeue('js slip');

@@ -60,6 +60,7 @@ SELECT count(*) > 1000 AS many, count(*) FILTER (WHERE names(m::text) <> names(m
 FROM queen.pop_many('json text', 'as text', 10000, auto_ack => true), unnest(messages) m WHERE length(m::text) < 1000;
 
 -- A consumer with the smallest stack gets them all.
+SELECT queen.subscribe('json text', 'default');
 SET max_stack_depth = '100kB';
 CREATE TABLE popped AS SELECT (headers ->> 'n')::integer AS n, message FROM queen.pop('json text', max_messages => 10000, auto_ack => true);
 RESET max_stack_depth;

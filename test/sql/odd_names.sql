@@ -22,6 +22,7 @@ SELECT count(*), bool_and(message = to_jsonb(partition)) AS right_ones, bool_and
 SELECT bool_and(ordinality = rank) AS sorted FROM (SELECT ordinality, rank() OVER (ORDER BY partition COLLATE "C") FROM taken) t;
 SELECT queen.ack_all(array_agg(lease)) FROM taken;
 -- … as a group's, its own group; in the answers, the dead letters and the view they are as they were given.
+SELECT count(queen.subscribe('odd', name)) FROM names;
 SELECT count(m.*) FROM names, queen.pop('odd', name, 1, name, lease_time => '1 h') m WHERE m.message = to_jsonb(name) AND m.consumer_group = name AND m.partition = name;
 SELECT count(*) FROM names, queen.pop('odd', name, 1, name) m WHERE name <> 'default';
 SELECT count(queen.nack(m.lease, delay => '1 hour', error => name)) FROM names, queen.pop(name, name) m;

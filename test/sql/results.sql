@@ -71,6 +71,19 @@ SELECT put('[{"id": "g", "member": "added", "state": "completed", "value": 4, "s
 SELECT sent('r.joins');
 SELECT count(*) FROM queen.results WHERE queue = 'r.results' AND (member <> '' OR state = 'gathering');
 
+-- each field is used or refused
+SELECT put(w) FROM (VALUES ('[{"id": "x", "send": {"message": {}}, "ttl": 1}]'::jsonb), ('[{"id": "x", "size": 1, "value": 1}]'),
+	('[{"id": "x", "state": "failed", "position": 1}]'), ('[{"id": "x", "state": "failed", "send_to": "q"}]'), ('[{"id": "x", "forget": true, "state": "failed"}]'),
+	('[{"id": "x", "forget": true, "ttl": null, "value": null}]'), ('[{"id": "x", "send": {"message": {}, "sender": "postgres"}}]')) v (w);
+SELECT put('[{"id": "e1", "send": {"message": {"task": "e1"}}, "size": 0, "send_to": "r.joins"}, {"id": "e2", "send": {"message": {"task": "e2"}}, "size": 0, "send_to": "r.jobs"}]');
+SELECT sent('r.joins'), sent('r.jobs');
+-- any expiry and any member's id will do, also twice, and an open group stays
+SELECT put('[{"id": "ever", "state": "completed", "ttl": 1e30}, {"id": "ever too", "state": "completed", "ttl": "1000 years"}, {"id": "k", "send": {"message": {"task": "k"}}, "size": 3}]');
+SELECT show('ever', 'ever too'), bool_and(expires_at = 'infinity') FROM queen.results WHERE queue = 'r.results';
+SELECT put(jsonb_build_array(jsonb_build_object('id', 'k', 'member', member, 'position', n, 'state', 'completed', 'value', n, 'send_to', 'r.joins')))
+FROM (VALUES ('twin', 0), ('twin', 1), ('twin', 1), ('twin', 0), ((SELECT string_agg(md5(i::text), '') FROM generate_series(1, 300) i), 2)) v (member, n);
+SELECT sent('r.joins');
+
 -- results commit with a report that counts, and the group's job follows the last member
 SELECT count(queen.enqueue('r.jobs', '1')) FROM generate_series(1, 6);
 SELECT put('[{"id": "h", "send": {"message": {"task": "h"}}}, {"id": "h", "size": 1}]');
@@ -98,6 +111,24 @@ SELECT job('[{"id": "purged"}, {"id": "j", "member": "purged"}]', '1 h') IS NOT 
 SELECT queen.purge_queue('r.jobs');
 SELECT settle() IS NOT NULL FROM generate_series(1, 2);
 SELECT show(id) FROM unnest('{dies, next, said, returns, ready, delayed, purged, body}'::text[]) id;
+
+-- a purge cancels results as it commits, and the cleanup does not come back to them
+SELECT job('[{"id": "again"}]') IS NOT NULL, queen.purge_queue('r.jobs'), show('again');
+SELECT put('[{"id": "again", "forget": true}]');
+CALL queen.maintain();
+SELECT settle() IS NOT NULL, show('again');
+-- behind 10,000 other jobs, it is the cleanup that does, and it spares what was written after the purge
+SELECT cardinality(queen.enqueue_array('r.jobs', array_fill('1'::text, '{10000}')));
+SELECT job('[{"id": "older"}, {"id": "newer"}]') IS NOT NULL, put('[{"id": "older", "state": "pending"}, {"id": "newer", "state": "pending"}]');
+SELECT queen.purge_queue('r.jobs'), show('older');
+UPDATE queen.results SET written_at = now() + interval '1 s' WHERE written_at = (get('{newer}')->0->>'version')::bigint * interval '1 us' + timestamptz '2000-01-01 UTC';
+CALL queen.maintain();
+SELECT settle() IS NOT NULL, show('older', 'newer');
+
+-- a running job that was replaced by one with other results, and then fails, ends its own
+SELECT queen.enqueue('r.jobs', '1', dedup_key => 'k', headers => jsonb_build_object('queen_results', writes('[{"id": "replaced"}]'))) IS NOT NULL;
+SELECT queen.enqueue('r.jobs', '2', dedup_key => 'k', on_duplicate => 'replace') IS NOT NULL, queen.retry(message_id, receipt) FROM queen.dequeue('r.jobs');
+SELECT settle() IS NOT NULL, show('replaced'), queen.purge_queue('r.jobs');
 
 -- an expired result is hidden, can be written again, and is deleted
 SELECT put('[{"id": "old", "state": "completed", "value": "old", "ttl": 3600}, {"id": "reused", "state": "completed", "value": "old", "ttl": 3600}]');
@@ -136,6 +167,13 @@ FROM (VALUES ('[{"id": "own", "queue": "r.other"}]'::jsonb), ('[{"id": "own", "q
 SELECT report('complete', '[{"id": "eve", "forget": true}]', '{"once": true}');
 RESET ROLE;
 SELECT show('eve');
+-- nor can it put its own message into a group that the server then completes
+SELECT job('[{"queue": "r.other", "id": "taken", "member": "m"}]') IS NOT NULL;
+SET ROLE regress_results;
+SELECT put('[{"queue": "r.other", "id": "taken", "send": {"message": {"task": "forged"}}, "size": 1}]'), queen.fail(message_id, receipt) FROM queen.dequeue('r.jobs');
+RESET ROLE;
+SELECT settle() IS NOT NULL;
+SELECT (SELECT count(*) FROM sent('r.jobs')), count(*) FROM queen.results WHERE queue = 'r.other' AND state = 'gathering';
 
 SELECT queen.drop_queue('r.jobs'), queen.drop_queue('r.joins'), queen.drop_queue('r.other');
 DELETE FROM queen.results WHERE queue LIKE 'r.%';

@@ -59,7 +59,7 @@ SELECT queen.create_queue('k_back', 'work', '{"retry_delay": 0}');
 SELECT count(*) FROM queen.enqueue_batch('k_back', '[1, 2, 3]', key => 'a');
 SELECT next('k_back', 2);
 SELECT queen.requeue_batch(array_agg(message_id), array_agg(receipt)) FROM held;
-SELECT queen.requeue(message_id, receipt), queen.complete(message_id, receipt) FROM held;
+SELECT queen.requeue(message_id, receipt), queen.complete_batch(ARRAY[message_id], ARRAY[receipt]) FROM held;
 SELECT next('k_back', 1);
 SELECT attempt, queen.retry(message_id, receipt) FROM held;
 SELECT next('k_back', 1);
