@@ -81,7 +81,7 @@ results_header_flaw(const JsonbValue *writes)
 }
 
 bool
-results_header_is_allowed(const JsonbValue *writes, Oid role)
+results_header_is_allowed(const JsonbValue *writes, Oid role, const char *proven)
 {
 	if (!is_container(writes, JB_FARRAY))
 		return false;
@@ -89,8 +89,13 @@ results_header_is_allowed(const JsonbValue *writes, Oid role)
 	{
 		const JsonbValue queue = is_container(write, JB_FOBJECT) ? write_field(write, "queue") : JsonbValue{};
 
-		if (queue.type != jbvString ||
-			!role_may_call(role, "write_results", Right::producer, {queue.val.string.val, queue.val.string.len}))
+		if (queue.type != jbvString)
+			return false;
+
+		const Name name = {queue.val.string.val, queue.val.string.len};
+
+		if ((proven == nullptr || std::string_view(name.data, (Size) name.size) != proven) &&
+			(!OidIsValid(role) || !role_may_call(role, "write_results", Right::producer, name)))
 			return false;
 	}
 	return true;

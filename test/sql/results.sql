@@ -175,6 +175,16 @@ RESET ROLE;
 SELECT settle() IS NOT NULL;
 SELECT (SELECT count(*) FROM sent('r.jobs')), count(*) FROM queen.results WHERE queue = 'r.other' AND state = 'gathering';
 
+-- a group also ends after the role that opened it has been dropped
+CREATE ROLE regress_results_gone IN ROLE regress_results;
+SET ROLE regress_results_gone;
+SELECT put('[{"queue": "r.other", "id": "left", "size": 1, "send": {"message": {}, "headers": {"queen_results": [{"queue": "r.other", "id": "body"}]}}}]');
+RESET ROLE;
+DROP ROLE regress_results_gone;
+SELECT queen.cancel_job('r.jobs', job('[{"queue": "r.other", "id": "left", "member": "m"}]'));
+SELECT settle() IS NOT NULL FROM generate_series(1, 2);
+SELECT state, error FROM queen.results WHERE queue = 'r.other' AND state <> 'pending';
+
 SELECT queen.drop_queue('r.jobs'), queen.drop_queue('r.joins'), queen.drop_queue('r.other');
 DELETE FROM queen.results WHERE queue LIKE 'r.%';
 DROP SCHEMA results CASCADE;

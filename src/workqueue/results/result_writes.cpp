@@ -400,7 +400,7 @@ send_group(const ResultWriter *writer, const FullGroup &full)
 	const JsonbValue *results = jsonb_member(send.headers, results_header);
 
 	/* a member is often cancelled because its queue has no workers */
-	if (is_ending && results != nullptr && results_header_is_allowed(results, sender))
+	if (is_ending && results != nullptr && results_header_is_allowed(results, sender, group.queue))
 		job_results_end(
 			&writer->tenant, writer->job, PointerGetDatum(send.headers), JobEnd::failed,
 			CStringGetTextDatum(psprintf("a member of its group has not completed: %s", writer->ending_error)));
@@ -413,7 +413,7 @@ send_group(const ResultWriter *writer, const FullGroup &full)
 	else
 		(void) entrance_of_role(GetUserId(), "enqueue_many", queue);
 	/* nobody would see an error, and the group must end */
-	if (is_ending && !role_may_call(sender, "enqueue_many", Right::producer, queue))
+	if (is_ending && (!OidIsValid(sender) || !role_may_call(sender, "enqueue_many", Right::producer, queue)))
 		return result_delete(group);
 
 	Entrance entrance = entrance_of_role(sender, "enqueue_many", queue);
