@@ -35,7 +35,7 @@ SELECT count(*), bool_or(duplicate), array_agg(message_id ORDER BY n) = array_ag
 SELECT n, t.message, t.payload, t.headers FROM added, queen.peek_timer('many jobs', message_id::text) t ORDER BY n;
 SELECT max(deliver_at) - min(deliver_at) FROM queen.list_timers('many jobs') WHERE deliver_at < '2099-01-01';
 CALL fire('many jobs');
-SELECT n, d.message, d.payload, d.headers, d.priority, date_trunc('hour', expires_at - enqueued_at)
+SELECT n, d.message, d.payload, d.headers, d.priority, date_trunc('hour', nullif(expires_at, '9999-01-01 UTC') - enqueued_at)
 FROM queen.dequeue('many jobs', 10, '1 h') d FULL JOIN added USING (message_id) ORDER BY n;
 SELECT count(*) FROM queen.enqueue_many('many jobs', '[]');
 SELECT (queen.enqueue_many('many jobs', jsonb_agg(r))).duplicate FROM (VALUES (NULL::jsonb, '\x5c00'::bytea)) r (message, payload);

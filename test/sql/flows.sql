@@ -35,7 +35,7 @@ SELECT save('j', 'charge', '0');
 ROLLBACK;
 SELECT await('j', 'charge', NULL, '{"wait": false}'), save('j', 'charge', '1'), save('j', 'charge', '2'), await('j', 'charge');
 SELECT queen.retry(id('j'), receipt('j'), '0'), save('j', 'late'), await('j', 'charge');
-SELECT start('f.1'), await('j', 'charge'), await('j', 'approval', '3 days'), complete('j'), state('j'), start('f.1');
+SELECT start('f.1'), await('j', 'charge'), await('j', 'approval', '3 days'), queen.complete_batch(ARRAY[id('j')], ARRAY[receipt('j')]), state('j'), start('f.1');
 SELECT attempts, wait_detail, wait_until - now() BETWEEN '2 days' AND '3 days' FROM job('j');
 SELECT signal('j', 'early', '"e"'), state('j'), signal('j', 'approval', 'true'), signal('j', 'approval', 'false'), state('j');
 SELECT start('f.1'), await('j', 'approval'), await('j', 'early'), await('j', 'nap', '1 h', '{"sleep": true}'), state('j');
@@ -45,7 +45,7 @@ SELECT steps('j');
 -- run_job ends a wait; a dead job keeps its steps and gets signals, and a retry keeps its id
 SELECT queen.run_job('f.1', id('j')), start('f.1'), await('j', 'never'), queen.retry(id('j'), receipt('j'), '0'), state('j');
 SELECT signal('j', 'meanwhile'), queen.retry_dead('f.1', before => 'infinity'), state('j'), start('f.1'), await('j', 'charge'), await('j', 'meanwhile'), complete('j');
-SELECT signal('j', 'gone');
+SELECT queen.signal_job('f.1', id('j'), 'gone', options => '{"missing_ok": true}');
 -- a delayed job keeps an early signal through the cleanup and a retry
 SELECT flow('f.1', '{"j": {"delay": "1 h"}}'), signal('j', 's', '5');
 CALL queen.maintain();
@@ -99,7 +99,7 @@ SELECT flow('f.time', '{"a": {}, "late": {"needs": ["a"], "delay": "1 h"}, "old"
 SELECT grow_old('old', '30 days'), grow_old('short', '2 h');
 CALL queen.maintain();
 SELECT state('old'), state('short'), start('f.time'), complete('a');
-SELECT state('late'), state('old'), (job('old')).expires_at - now() BETWEEN '6 days' AND '8 days';
+SELECT state('late'), state('old'), (job('old')).expires_at - now() > '1000 years';
 
 -- a job that has expired while it waited goes back to waiting, and learns of a loss in between
 SELECT queen.configure('f.time', '{"on_expiry": "dead"}')->>'on_expiry', flow('f.time', '{"a": {}, "b": {"needs": ["a"], "ttl": "1 h"}, "c": {"needs": ["a"], "ttl": "1 h"}}');
@@ -219,7 +219,7 @@ DROP OWNED BY regress_queen_flows;
 DROP ROLE regress_queen_flows;
 BEGIN;
 SET LOCAL queen.tenant = '00000000-0000-0000-0000-00000000f10f';
-SELECT queen.create_queue('f.1', 'work'), signal('y', 's'), save('y', 's'), await('y', 'needs'), (SELECT count(*) FROM queen.list_steps('f.1', id('y')));
+SELECT queen.create_queue('f.1', 'work'), queen.signal_job('f.1', id('y'), 's', options => '{"missing_ok": true}'), save('y', 's'), await('y', 'needs'), (SELECT count(*) FROM queen.list_steps('f.1', id('y')));
 ROLLBACK;
 
 -- verify finds the waits that nothing can end

@@ -186,6 +186,7 @@ SELECT settle() IS NOT NULL FROM generate_series(1, 2);
 SELECT state, error FROM queen.results WHERE queue = 'r.other' AND state <> 'pending';
 
 SELECT queen.drop_queue('r.jobs'), queen.drop_queue('r.joins'), queen.drop_queue('r.other');
+CALL queen.maintain();
 DELETE FROM queen.results WHERE queue LIKE 'r.%';
 DROP SCHEMA results CASCADE;
 DROP OWNED BY regress_results;
