@@ -413,9 +413,11 @@ queen_retry_dead(PG_FUNCTION_ARGS)
 		raise_null_argument("to_group_only");
 
 	Redrive redrive = {dead_selection_arguments(fcinfo, arg_after_selection + 3, true),
-					   limit_argument(fcinfo, arg_after_selection), PG_GETARG_BOOL(arg_after_selection + 1),
+					   limit_argument(fcinfo, arg_after_selection),
+					   PG_GETARG_BOOL(arg_after_selection + 1),
 					   postponement_argument(fcinfo, arg_after_selection + 2),
-					   has_argument(fcinfo, arg_after_selection + 4) && PG_GETARG_BOOL(arg_after_selection + 4), entrance_of_call(fcinfo, Right::admin)};
+					   has_argument(fcinfo, arg_after_selection + 4) && PG_GETARG_BOOL(arg_after_selection + 4),
+					   entrance_of_call(fcinfo, Right::admin)};
 	const int64 count = send_again(&redrive);
 
 	if (count + redrive.left == 0)

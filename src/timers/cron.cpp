@@ -142,7 +142,9 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	Entrance entrance = entrance_of_call(fcinfo);
 
 	entrance.queue = exists ? &queue : nullptr;
-	headers = job_admit(entrance, {rule_content(row), value_form(row->nulls[rule_col_message]), headers, {key, rule_options_of(row).type}});
+	headers = job_admit(
+		entrance,
+		{rule_content(row), value_form(row->nulls[rule_col_message]), headers, {key, rule_options_of(row).type}});
 	if (exists && !is_default_partition(partition))
 		queue_check_kind(&queue, QueueKind::log, "A work queue has no partitions: leave partition out.");
 	recurrence_arguments(PG_GETARG_TEXT_PP(2), timezone, now, recurrence);

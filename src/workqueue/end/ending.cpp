@@ -288,7 +288,7 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	Assert(end != JobEnd::none && row->log_id == queue->log_id);
 	if (const int32 tries = deliveries + row->returns.uncounted; tries > 0 && is_withdrawal(end))
 		type_note(queue, row, {JobOutcome::withdrawn, tries});
-	/* that note says that its replacement has other results */
+	/* the note is that of job_results_end_unless_completed */
 	if (end != JobEnd::completed && !row->nulls[message_col_headers])
 		job_results_end(&queue->tenant, {queue->queue_id, id}, row->values[message_col_headers],
 						end == JobEnd::replaced && job_note_exists(row->log_id, id, JobNote::lost) ? JobEnd::cancelled
@@ -356,6 +356,12 @@ job_results_end(const pg_uuid_t *tenant, const JobRef &job, Datum headers, JobEn
 	}
 	if (JsonbPGetDatum(object) != headers)
 		pfree(object);
+}
+
+void
+job_results_end_unless_completed(const QueueRow *queue, const core::Uuid &id)
+{
+	job_note_add(queue->log_id, id, JobNote::lost);
 }
 
 void

@@ -92,7 +92,10 @@ void job_end(const MessageTable *messages, const QueueRow *queue, const MessageR
 /* Have the results in a job's header fail, or be cancelled. headers is a jsonb, and error a text; each may be 0. */
 void job_results_end(const pg_uuid_t *tenant, const JobRef &job, Datum headers, JobEnd end, Datum error = 0);
 
-/* The same for each job that a purge or drop deletes. */
+/* Have them cancelled when a running job ends as replaced. Its attempt may still succeed. */
+void job_results_end_unless_completed(const QueueRow *queue, const core::Uuid &id);
+
+/* job_results_end for each job that a purge or drop deletes. */
 inline void
 job_results_purge(const pg_uuid_t *tenant, const core::Uuid &id, Datum headers)
 {

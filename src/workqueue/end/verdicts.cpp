@@ -154,12 +154,14 @@ revise(const MessageTable *messages, const QueueRow *queue, MessageRow *row, con
 		message_set_content(messages, row, value_form(revision->message == 0), content);
 	for (MessageColumn column : {message_col_message, message_col_payload, message_col_message_text})
 		if (!row->nulls[column])
-			headers = job_admit(entrance,
-								{row->values[column],
-								 value_form(column == message_col_payload, column == message_col_message_text),
-								 headers,
-								 {},
-								 content != 0 || revision->headers != nullptr ? JobOrigin::sent : JobOrigin::stored, !row->nulls[message_col_dedup_hash], content == 0});
+			headers =
+				job_admit(entrance, {row->values[column],
+									 value_form(column == message_col_payload, column == message_col_message_text),
+									 headers,
+									 {},
+									 content != 0 || revision->headers != nullptr ? JobOrigin::sent : JobOrigin::stored,
+									 !row->nulls[message_col_dedup_hash],
+									 content == 0});
 	row->values[message_col_headers] = PointerGetDatum(headers);
 	row->nulls[message_col_headers] = headers == nullptr;
 	if (revision->priority != 0)

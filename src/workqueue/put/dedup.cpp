@@ -175,9 +175,8 @@ end_results_of_loser(const PutTarget *target, const core::Uuid &id, Datum header
 {
 	if (!has_other_results(headers, of_survivor))
 		return;
-	/* its attempt may still succeed, so job_end decides by this note */
 	if (is_running)
-		job_note_add(target->queue.log_id, id, JobNote::lost);
+		job_results_end_unless_completed(&target->queue, id);
 	else
 		job_results_end(&target->queue.tenant, {target->queue.queue_id, id}, headers, JobEnd::cancelled,
 						CStringGetTextDatum("the job gave way to another with the same dedup_key"));

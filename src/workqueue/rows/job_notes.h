@@ -31,7 +31,7 @@ enum class JobNote : uint8
 	cancelled = 0x10, /* it is not delivered again; the only note that needs no dedup_key */
 	met = 0x20,		  /* a duplicate arrived while a consumer had it; open producers lock this note */
 	wanted = 0x40,	  /* it stands for a duplicate that would have lived longer, so it must not expire unseen */
-	passed = 0x60, /* it was lost, and a newer job has taken its dedup_key */
+	passed = 0x60,	  /* it was lost, and a newer job has taken its dedup_key */
 	replaced = 0x80,  /* it is not delivered again */
 };
 
