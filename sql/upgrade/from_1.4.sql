@@ -21,3 +21,6 @@ INSERT INTO queen_update.successors VALUES
 -- 1.4 found jobs with a time to live of 7 days by their ids
 DROP INDEX IF EXISTS queen.messages_expires_at_idx;
 CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at) WHERE expires_by_id IS NOT FALSE;
+
+-- 1.4 gave up an open group of results, and with it its job, after a year
+UPDATE queen.results SET expires_at = 'infinity' WHERE key IN (SELECT key FROM queen.results WHERE state = 'gathering');
