@@ -4,7 +4,7 @@
 CREATE FUNCTION queen.optional(value anycompatible)
 RETURNS anycompatible LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_optional';
 COMMENT ON FUNCTION queen.optional(anycompatible) IS
-'Returns its argument. Calls that change or grant something refuse a null filter (22004). Written as key => queen.optional($1), a null counts as omitted instead.';
+'Returns its argument. Calls that change or grant something refuse a null filter (22004). A null that is wrapped in this function counts as omitted instead.';
 
 CREATE TYPE queen.message AS (
 	queue           text,

@@ -10,7 +10,7 @@ With "expires" (1 minute to 10 years), the group is unsubscribed after being idl
 CREATE FUNCTION queen.unsubscribe(queue text, consumer_group text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_unsubscribe';
 COMMENT ON FUNCTION queen.unsubscribe(text, text) IS
-'Deletes a consumer group with its positions and leases, or returns false if there is none. With queen.optional(NULL) as the queue, it does so in all queues of the tenant.';
+'Deletes a consumer group with its positions and leases, or returns false if there is none. If the queue is a null from queen.optional, it does so in all queues of the tenant.';
 
 CREATE FUNCTION queen.seek(queue text, consumer_group text, msg_offset bigint, partition text DEFAULT queen.optional(NULL::text),
 	allow_gap boolean DEFAULT false)

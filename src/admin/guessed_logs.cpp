@@ -60,7 +60,7 @@ put_frame(PutTarget *target, const core::Frame &frame)
 
 /* Enqueue a partition's messages, and return their number with the erased ones. Stops once that exceeds most. */
 int64
-put_partition(PutTarget *target, const PartitionRow *partition, int64 most)
+put_messages_of(PutTarget *target, const PartitionRow *partition, int64 most)
 {
 	MemoryContext per_frame = AllocSetContextCreate(CurrentMemoryContext, "queen conversion", ALLOCSET_DEFAULT_SIZES);
 	SegmentTable segments;
@@ -100,7 +100,7 @@ put_log(const QueueRow *log)
 	put_open(&target, &log->tenant, name_from_cstring(log->name), true);
 	partition_walk_open(&walk, log->log_id, 0, snapshot);
 	for (const PartitionRow *partition; left >= 0 && (partition = partition_walk_next(&walk)) != nullptr;)
-		left -= put_partition(&target, partition, left);
+		left -= put_messages_of(&target, partition, left);
 	partition_walk_close(&walk);
 	put_close(&target);
 	UnregisterSnapshot(snapshot);
