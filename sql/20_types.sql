@@ -37,4 +37,4 @@ CREATE TYPE queen.delivery AS (
 	visible_until   timestamptz
 );
 COMMENT ON TYPE queen.delivery IS
-'A delivered job, whose receipt is valid until visible_until. JSON is in "message", and bytes in "payload". "attempt" counts from 1.';
+'A delivered job. After visible_until, another worker may take it. JSON is in "message", and bytes in "payload". "attempt" counts from 1.';

@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.declare_capture(source regclass, queue text, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_declare_capture';
 COMMENT ON FUNCTION queen.declare_capture(regclass, text, jsonb) IS
-'Sends each later change of a table to a log queue, in the transaction that makes it. Returns whether the capture changed; a call that changes nothing does not lock the table. You must own the table. A missing queue is created, with unlimited max_deliveries. The options replace those of an earlier call:
+'Sends each later change of a table to a log queue, in the transaction that makes it. Returns whether the capture changed; a call that changes nothing does not lock the table. You must own the table. A missing queue is created. The options replace those of an earlier call:
 
 - "operations": some of "insert", "update", "delete" and "truncate"; by default all.
 - "columns": the columns to send besides the key; by default all, including those added later.

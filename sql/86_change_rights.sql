@@ -243,7 +243,7 @@ $$;
 COMMENT ON FUNCTION queen_internal.change_rights(text, text, boolean, text, text, text) IS
 'Grants or revokes a right; queen.grant_producer and the others call it.';
 
--- These are written in C, which can tell a null that a query has left from one that means "all".
+-- These are written in C, which can tell a null that was passed from an omitted argument.
 CREATE FUNCTION queen.grant_producer(role text, queue text DEFAULT queen.optional(NULL::text), queue_prefix text DEFAULT queen.optional(NULL::text))
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_producer(text, text, text) IS

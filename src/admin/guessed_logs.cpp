@@ -13,6 +13,7 @@
 #include "log/segments/log_reader.h"
 #include "log/segments/messages.h"
 #include "message/dead_letters.h"
+#include "message/encryption.h"
 #include "server/calls/uuids.h"
 #include "server/memory/row_context.h"
 #include "server/transactions/audit.h"
@@ -30,7 +31,8 @@ bool
 is_used_as_log(const QueueRow *log)
 {
 	const DeadChoice letters = {log->queue_id, &log->tenant, name_from_cstring(log->name)};
-	const uint32 marks = 1 + log->options.encrypted; /* members of more_options that timers cause */
+	const uint32 marks =
+		1 + (queue_extra(log, encrypted_extra) != nullptr); /* members of more_options that timers cause */
 	SnapshotData dirty;
 	int groups;
 
@@ -122,10 +124,14 @@ guessed_log_convert(QueueRow *row)
 	/* another transaction may have converted it while we waited */
 	if (queue_lock_briefly(&queues, &tenant, name, row) && queue_guessed_messages(row) >= 0 && !is_used_as_log(row))
 	{
+		const bool is_encrypted = row->options.encrypted;
+
 		if (!within_flush_timeout([&] { (void) queue_drop(&tenant, name); }))
 			raise_queue_locked(name);
 		if (!put_log(row))
 			return queue_table_close(&queues);
+		if (is_encrypted)
+			(void) encryption_begin(&tenant, name);
 		audit_queue("made a work queue of", name);
 	}
 	queue_ensure(&queues, &tenant, name, true, row, QueueKind::work);

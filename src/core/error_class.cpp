@@ -19,6 +19,9 @@ using Text = std::string_view;
 constexpr Text digits = "0123456789";
 constexpr Text digits_and_capitals = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ";
 constexpr Text name_characters = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz_.:$\\";
+constexpr Text statuses[] = {"HTTP status ", "exit status "};
+constexpr Text endings[] = {"Error", "Exception", "Timeout", "DoesNotExist"};
+constexpr Text frames[] = {"\n  File \"", "\n    at ", "\n\tat ", ":in `", ":in '"};
 
 Text
 first(Text text, std::size_t size)
@@ -42,8 +45,6 @@ is_exception(Text name, Text error)
 {
 	const auto ends = [&](Text ending) { return name.ends_with(ending); };
 	const auto has = [&](Text part) { return error.find(part) != Text::npos; };
-	const Text endings[] = {"Error", "Exception", "Timeout", "DoesNotExist"};
-	const Text frames[] = {"\n  File \"", "\n    at ", "\n\tat ", ":in `", ":in '"};
 
 	return std::ranges::any_of(endings, ends) || name.find("::") != Text::npos || std::ranges::any_of(frames, has);
 }
@@ -59,7 +60,7 @@ error_class(std::string_view error)
 	Text name = first(line, line.find_first_not_of(name_characters));
 	const bool stands_apart = name.ends_with(':') || name.size() == line.size() || line[name.size()] == '(';
 
-	for (const Text label : {"HTTP status ", "exit status "})
+	for (const Text label : statuses)
 		if (const Text status = labelled_code(line, label, digits, 3); !status.empty())
 			return status;
 	if (const std::size_t at = error.find("\nSQLSTATE: "); at != Text::npos)

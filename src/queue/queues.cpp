@@ -270,6 +270,23 @@ queue_set_guessed_messages(QueueTable *queues, QueueRow *row, int64 count)
 }
 
 void
+queue_confirm_guess(int64 queue_id)
+{
+	QueueTable queues;
+	QueueRow row;
+
+	if (!queue_find_by_id(queue_id, &row) || queue_guessed_messages(&row) < 0)
+		return;
+
+	const pg_uuid_t tenant = row.tenant;
+
+	queue_table_open(&queues, RowExclusiveLock);
+	if (queue_lock_briefly(&queues, &tenant, name_from_cstring(row.name), &row))
+		queue_set_guessed_messages(&queues, &row, -1);
+	queue_table_close(&queues);
+}
+
+void
 queue_use_for_work(QueueRow *row, const char *hint)
 {
 	if (queue_guessed_messages(row) >= 0)

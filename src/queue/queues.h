@@ -97,6 +97,9 @@ void queue_check_kind(const QueueRow *row, QueueKind kind, const char *hint);
 int64 queue_guessed_messages(const QueueRow *row);
 void queue_set_guessed_messages(QueueTable *queues, QueueRow *row, int64 count);
 
+/* Call when a group goes: what it has consumed must not come again as jobs. Waits for the row of a guessed log. */
+void queue_confirm_guess(int64 queue_id);
+
 /* queue_check_kind for a call that needs a work queue, and may write. It converts a guessed log, and replaces the row. */
 void queue_use_for_work(QueueRow *row, const char *hint);
 

@@ -6,11 +6,14 @@ from pathlib import Path
 import psycopg2
 
 OF_THE_FILE = {"export_id", "exported_at", "created_at", "version"}
+NEVER = "9999-01-01T00:00:00+00:00"
 
 
 def is_within(old, new):
     if old.get("state") == "running":  # it is delivered again
         old = {name: value for name, value in old.items() if name not in ("state", "attempts", "started_at")}
+    if old.get("ttl_chosen") is False or old.get("expires_at") == NEVER:  # a default time to live is lifted
+        old = old | {"expires_at": NEVER, "ttl_chosen": False}
     return all(name in new and (is_within(value, new[name]) if name == "counts" else value == new[name])
                for name, value in old.items() if old.get("type") != "queue" or name not in OF_THE_FILE)
 

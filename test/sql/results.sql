@@ -185,6 +185,15 @@ SELECT queen.cancel_job('r.jobs', job('[{"queue": "r.other", "id": "left", "memb
 SELECT settle() IS NOT NULL FROM generate_series(1, 2);
 SELECT state, error FROM queen.results WHERE queue = 'r.other' AND state <> 'pending';
 
+-- and its job gains no header by the rights of whoever completes the group
+CREATE ROLE regress_results_gone IN ROLE regress_results;
+SET ROLE regress_results_gone;
+SELECT put('[{"queue": "r.other", "id": "heir", "size": 1, "send": {"message": {"heir": 1}, "headers": {"queen_results": [{"queue": "foreign", "id": "x"}]}}}]');
+RESET ROLE;
+DROP ROLE regress_results_gone;
+SELECT put('[{"queue": "r.other", "id": "heir", "member": "m", "state": "completed", "send_to": "r.joins"}]');
+SELECT coalesce(headers ? 'queen_results', false) FROM queen.list_jobs('r.joins', containing => '{"heir": 1}');
+
 SELECT queen.drop_queue('r.jobs'), queen.drop_queue('r.joins'), queen.drop_queue('r.other');
 CALL queen.maintain();
 DELETE FROM queen.results WHERE queue LIKE 'r.%';

@@ -20,6 +20,7 @@ foreach my $how ('kill9', 'immediate')
 	my $q = "q_$how";
 
 	$sql->("SELECT queen.push_batch('$q', '[0, 1, 2]')");
+	$sql->("SELECT queen.subscribe('$q', name) FROM unnest('{long,short,done,dying}'::text[]) name");
 	# three groups: one that acknowledges after the crash, one whose lease ends, one that has consumed all
 	my $long = $sql->("SELECT DISTINCT lease FROM queen.pop('$q', 'long', 2, lease_time => '1 h')");
 	my $short = $sql->("SELECT DISTINCT lease FROM queen.pop('$q', 'short', 2, lease_time => '1 s')");

@@ -77,6 +77,8 @@ is(jobs('early'), '1 2', 'which converts it');
 my %confirmations = (
 	pushed => q{queen.push('Q', '3')},
 	subscribed => q{queen.subscribe('Q', 'g')},
+	unsubscribed => q{queen.unsubscribe('Q', 'g') FROM queen.subscribe('Q', 'g')},
+	encrypted => q{queen.configure('Q', '{"encrypted": false}')},
 	declared_log => q{queen.declare_queue('Q', 'log')},
 	configured => q{queen.configure('Q', '{"retention": "1 day"}')},
 	partitioned => q{queen.schedule('Q', 'k', '3', delay => '0', partition => 'p')});
@@ -84,11 +86,15 @@ my %confirmations = (
 foreach my $queue (sort keys %confirmations)
 {
 	fire($queue, [1]);
-	sql('SELECT ' . $confirmations{$queue} =~ s/Q/$queue/r);
+	sql('SELECT ' . $confirmations{$queue} =~ s/Q/$queue/gr);
 	fire($queue, [2]);
 	is(state_of("SELECT queen.enqueue('$queue', '4')") . ' ' . kind($queue), '42809 log', "$queue: it stays a log");
 }
 is(sql(q{SELECT count(*) FROM queen.list_messages('pushed')}), 3, 'with all its messages');
+
+my $secret = q{queen.schedule('secret', 'k', '{"queen_codec": "aes", "json": "AAAA"}', delay => '0')};
+sql("SELECT $secret; SELECT queen.fire_timers(); SELECT $secret");
+is(state_of(q{SELECT queen.enqueue('secret', '1')}), '55000', 'a conversion lets no plain job into an encrypted queue');
 
 # ---- other transactions
 

@@ -409,6 +409,7 @@ group_delete_expired(const GroupRow *group, TimestampTz now)
 	return change_if_idle(group->group_id, since, [](Relation table, LockedGroup *locked) {
 		queue_tell(locked->row.queue_id);
 		delete_locked(table, locked);
+		queue_confirm_guess(locked->row.queue_id);
 	});
 }
 
@@ -454,6 +455,7 @@ group_delete(int64 queue_id, Name name, GroupRow *row)
 			return false;
 		queue_tell(queue_id);
 		delete_locked(table, &locked);
+		queue_confirm_guess(queue_id);
 		*row = locked.row;
 		return true;
 	});

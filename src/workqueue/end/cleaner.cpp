@@ -187,7 +187,7 @@ lift_expiry(ExpiryStep *step, const MessageRow *before)
 	MessageRow row = *before;
 
 	if (step->queue.log_id != row.log_id && !queue_find_by_log(row.log_id, &step->queue))
-		return true;
+		return false; /* the cleanup of its purged log deletes it */
 	if (!message_lock(&step->messages, before, step->snapshot, step->queue.queue_id, false))
 		return false;
 	message_revise(&step->messages, before, &row, step->queue.queue_id);

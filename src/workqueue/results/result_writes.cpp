@@ -185,9 +185,14 @@ group_send_signed(const Entrance &entrance, Datum json)
 {
 	const GroupSend send = group_send_read(json, false);
 	const std::string_view given = varlena_bytes(json);
+	Jsonb *headers = job_admit(entrance, {JsonbPGetDatum(send.message), ValueForm::jsonb, send.headers});
+	/* the later member prevails, so a header that was refused stays so if the role is dropped */
+	const char *admitted =
+		headers == send.headers
+			? ""
+			: psprintf(", \"headers\": %s", headers != nullptr ? JsonbToCString(nullptr, &headers->root, 0) : "{}");
 
-	(void) job_admit(entrance, {JsonbPGetDatum(send.message), ValueForm::jsonb, send.headers});
-	return CStringGetTextDatum(psprintf("%.*s, \"sender\": %s}", (int) given.rfind('}'), given.data(),
+	return CStringGetTextDatum(psprintf("%.*s%s, \"sender\": %s}", (int) given.rfind('}'), given.data(), admitted,
 										json_string(GetUserNameFromId(entrance.role, false))));
 }
 
@@ -398,11 +403,13 @@ send_group(const ResultWriter *writer, const FullGroup &full)
 	const GroupSend send = group_send_read(group.value, true);
 	const Oid sender = group_sender(writer, send);
 	const JsonbValue *results = jsonb_member(send.headers, results_header);
+	const bool is_purging = writer->job.queue_id == 0 && writer->purged_at == 0;
+	const JobRef cause = is_ending && is_purging ? JobRef{0, id_of_purge(GetCurrentTimestamp())} : writer->job;
 
 	/* a member is often cancelled because its queue has no workers */
 	if (is_ending && results != nullptr && results_header_is_allowed(results, sender, group.queue))
 		job_results_end(
-			&writer->tenant, writer->job, PointerGetDatum(send.headers), JobEnd::failed,
+			&writer->tenant, cause, PointerGetDatum(send.headers), JobEnd::failed,
 			CStringGetTextDatum(psprintf("a member of its group has not completed: %s", writer->ending_error)));
 	if (writer->job.queue_id != 0 && queue_find_by_id(writer->job.queue_id, &of_job))
 		queue = name_from_cstring(of_job.name);
