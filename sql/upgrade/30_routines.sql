@@ -47,6 +47,29 @@ SELECT queen_update.retire(o, s.successor) FROM queen_update.old_objects o JOIN 
 
 -- as installed: triggers
 
+-- A view, or a function with a parsed body, calls a routine by its oid. Parsing it again finds the one with more arguments.
+DO $$
+DECLARE
+	definition text;
+BEGIN
+	FOR definition IN
+		SELECT DISTINCT coalesce(pg_get_functiondef(p.oid),
+			format('CREATE OR REPLACE VIEW %s %s AS %s', c.oid::regclass, 'WITH ' || queen_update.option_list(c.reloptions), pg_get_viewdef(c.oid)))
+		FROM queen_update.retired r JOIN pg_depend d ON (d.refclassid, d.refobjid) = ('pg_proc'::regclass, r.objid)
+			LEFT JOIN pg_proc p ON (p.tableoid, p.oid) = (d.classid, d.objid) AND p.prosqlbody IS NOT NULL
+			LEFT JOIN pg_rewrite w ON (w.tableoid, w.oid) = (d.classid, d.objid) AND w.rulename = '_RETURN'
+			LEFT JOIN pg_class c ON c.oid = w.ev_class AND c.relkind = 'v'
+		WHERE coalesce(p.oid, c.oid) IS NOT NULL AND queen_update.is_safe_to_parse(d.classid, d.objid)
+	LOOP
+		BEGIN
+			PERFORM queen_update.run_outside_extension(regexp_replace(definition, '\mqueen_update\.(?=\w+\()', 'queen.', 'g'));
+		EXCEPTION WHEN feature_not_supported OR syntax_error_or_access_rule_violation THEN
+			NULL; -- the routine is gone or has another result, which makes this an obstacle
+		END;
+	END LOOP;
+END
+$$;
+
 INSERT INTO queen_update.obstacles
 SELECT DISTINCT format('%s depends on %s, whose successor is %s', queen_update.describe(d.classid, d.objid, d.objsubid), r.name, r.successor),
 	'Change the objects that depend on a function to use its successor, or drop them and create them again after the update.'

@@ -420,7 +420,7 @@ class Steerer(JobActor):
         """The call also writes the rows of jobs whose deliveries have rolled back."""
         ((began, snapshot, answer),) = self.rows("""
             SELECT statement_timestamp(), pg_current_snapshot(),
-                queen.retry_dead(%s, before => 'infinity', max_rows => 3)""", queue)
+                queen.retry_dead(%s, before => 'infinity', max_rows => 3, out_of_order => true)""", queue)
         answer -= len(self.record(tx, "run", queue, "message_id, attempt", """
             SELECT message_id, delivery_attempts FROM queen.messages
             WHERE xmin = pg_current_xact_id()::xid AND delivery_attempts = 0""",

@@ -24,6 +24,7 @@ $sql->(q{
 	CREATE TABLE disturbed (what text);
 	SELECT queen.create_queue('q', options => '{"max_deliveries": 1000, "lease_time": "1 s"}');
 	SELECT queen.create_queue('q', options => '{"retry_delay": "10 ms"}');
+	SELECT queen.subscribe('q', name) FROM unnest('{auto,ack,nack}'::text[]) name;
 
 	-- k messages to random partitions, some in savepoints that roll back
 	CREATE FUNCTION send(who text, num int, k int) RETURNS void LANGUAGE plpgsql AS $$

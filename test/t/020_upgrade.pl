@@ -104,6 +104,8 @@ sub fill
 		CREATE TABLE taken AS SELECT message_id, receipt FROM queen.dequeue('jobs', 1, '1 h');
 		SELECT queen.enqueue('old jobs', '1'), count(*) FROM queen.push_batch('old log', '[1, 2]');
 		SELECT count(*) FROM queen.pop('old log', 'g', auto_ack => true);
+		CREATE FUNCTION add() RETURNS uuid RETURN queen.enqueue('added', '1', ttl => '1 day');
+		CREATE VIEW letters WITH (security_barrier) AS SELECT queen.seek('none', 'g', 0) WHERE false;
 		SELECT queen.schedule('timed', 'later', '7', delay => '1 h'), queen.schedule_cron('rules', 'yearly', '0 0 1 1 *', '8')});
 	$node->safe_psql($version, q{SELECT queen.enqueue('keyed', '1', dedup_key => 'k')}) if $version >= 1.1;
 	if ($version >= 1.2)
@@ -138,7 +140,9 @@ sub check_data
 	my ($version, $database, $what) = @_;
 	my $sql = sub { $node->safe_psql($database, $_[0]) =~ s/\n/, /gr };
 
-	is($node->safe_psql($database, $exports), $exported{$version}, "$what: jobs in all states, their history and the limits of keys") if $version >= 1.2;
+	# the default time to live is lifted
+	is($node->safe_psql($database, $exports), $exported{$version} =~ s/^(\{"type":"job",.*"expires_at":")[^"]*"(,"ttl_chosen":false)?/${1}9999-01-01T00:00:00+00:00"/gmr,
+		"$what: jobs in all states, their history and the limits of keys") if $version >= 1.2;
 	is($sql->(q{
 			SELECT count(queen.push('q', to_jsonb(n), 'p', dedup_key => n::text)) FROM generate_series(3, 5) n;
 			SELECT queen.ack(lease) FROM leased;
@@ -152,6 +156,8 @@ sub check_data
 			SELECT count(*) FROM queen.list_cron_rules('rules');
 			SELECT count(*) FROM queen.verify()}),
 		't, 2, 7, 1, 0', "$what: receipts, jobs, timers and cron rules");
+	is($sql->(q{SELECT FROM add(); SELECT message FROM queen.dequeue('added'); SELECT reloptions FROM pg_class WHERE relname = 'letters'}),
+		'1, {security_barrier=true}', "$what: a function and a view whose calls have gained arguments");
 	is($sql->(q{
 			SELECT FROM queen.enqueue('old jobs', '2');
 			SELECT d.before_update, queen.worker_report(w, json_build_array(json_build_object('id', id, 'lease', lease, 'outcome', 'complete'))) #>> '{answers, 0, status}'

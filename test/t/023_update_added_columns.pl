@@ -77,7 +77,7 @@ foreach my $database (qw(replayed stopped))
 	is(update($database), '', "$database: the update");
 	use_database($node, $database);
 	sales('sales');
-	sql(q{SELECT queen.retry_dead('sales', consumer_group => 'g')});
+	sql(q{SELECT queen.retry_dead('sales', consumer_group => 'g', out_of_order => true)});
 	is(drain('sales'), '100', "$database: a dead event is retried");
 	sql(q{SELECT queen.seek('sales', 'g', 0)});
 	is(drain('sales'), '1 100 2', "$database: a replay delivers it once");

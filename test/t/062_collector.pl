@@ -88,7 +88,7 @@ my $agrees = sub {
 	is($remembered, $anew, "$what: the keeper's memory says what is there");
 };
 $sql->(q{SELECT count(queen.push('many', to_jsonb(i), partition => 'p' || i % 50)) FROM generate_series(1, 500) i});
-$sql->(q{SELECT queen.subscribe('many', 'late', 'latest'), queen.subscribe('many', 'other')});
+$sql->(q{SELECT queen.subscribe('many', 'late', 'latest'), queen.subscribe('many', 'other'), queen.subscribe('many', 'g')});
 $agrees->('pushes, subscriptions');
 for my $turn (1 .. 3)
 {

@@ -19,6 +19,7 @@ my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQ
 # ---- load: each transaction also records what it does ----
 
 $sql->(q{SELECT queen.create_queue(q, 'log', '{"retry_delay": 0, "max_deliveries": 3, "lease_time": "1 h"}') FROM unnest(ARRAY['log1', 'log2']) q;
+	SELECT queen.subscribe(q, g) FROM unnest(ARRAY['log1', 'log2']) q, unnest(ARRAY['g1', 'g2']) g;
 	SELECT queen.create_queue(q, 'work', '{"retry_delay": 0, "max_delivery_attempts": 3, "visibility_timeout": "1 h"}') FROM unnest(ARRAY['work1', 'work2']) q});
 $sql->(<<'SQL');
 CREATE TABLE done (queue text, who text, event text, n bigint);

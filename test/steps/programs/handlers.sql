@@ -187,7 +187,7 @@ CREATE FUNCTION handlers.place_order(message jsonb) RETURNS uuid
 RETURN queen.enqueue('approval', message, dedup_key => message ->> 0);
 
 CREATE FUNCTION handlers.approve_order(message jsonb) RETURNS text
-RETURN queen.signal_by_key('approval', message ->> 0, 'approval', '"ann"');
+RETURN queen.signal_by_key('approval', message ->> 0, 'approval', '"ann"', '{"missing_ok": true}');
 
 CREATE FUNCTION handlers.place_flow(message jsonb) RETURNS bigint
 RETURN (SELECT count(*) FROM queen.enqueue_flow(jsonb_build_array(

@@ -68,7 +68,8 @@ class Settings:
         options = {name.removeprefix("ssl_"): value for name, value in given.items() if value is not None}
         mode = _tls_mode(options)
         if of_url := _url.parameter(self.conninfo, "sslmode"):
-            if of_url not in _TLS_MODES[_TLS_MODES.index(mode) :]:
+            least = _TLS_MODES.index(mode)
+            if of_url not in _TLS_MODES[least:]:
                 raise ValueError(f"broker_use_ssl means sslmode={mode}, but the URL has sslmode={of_url}: remove one")
             if setting is not True:
                 self.ignored.append(("broker_use_ssl", "the URL's sslmode prevails. Name any certificates there, too"))
