@@ -12,8 +12,8 @@ NEVER = "9999-01-01T00:00:00+00:00"
 def is_within(old, new):
     if old.get("state") == "running":  # it is delivered again
         old = {name: value for name, value in old.items() if name not in ("state", "attempts", "started_at")}
-    if old.get("ttl_chosen") is False or old.get("expires_at") == NEVER:  # a default time to live is lifted
-        old = old | {"expires_at": NEVER, "ttl_chosen": False}
+    if old.get("type") == "job" and (not old.get("ttl_chosen") or old["expires_at"] == NEVER):  # a default expiry goes
+        old = {name: value for name, value in old.items() if name != "ttl_chosen"} | {"expires_at": NEVER}
     return all(name in new and (is_within(value, new[name]) if name == "counts" else value == new[name])
                for name, value in old.items() if old.get("type") != "queue" or name not in OF_THE_FILE)
 

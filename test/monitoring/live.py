@@ -108,6 +108,7 @@ def prepare(sql: Sql) -> None:
     sql("CREATE ROLE watcher LOGIN IN ROLE pg_monitor; ALTER ROLE watcher SET queen.failing_after = 0")
     sql("""SELECT queen.create_queue('orders'),
         queen.create_queue('jobs', 'work', '{"retry_delay": 0, "max_delivery_attempts": 2}')""")
+    sql("SELECT queen.subscribe('orders', name) FROM unnest('{billing,audit,shipping}'::text[]) name")
     sql("SELECT queen.schedule('orders', d, '1', delay => d::interval) FROM unnest('{0 s, 1 day}'::text[]) d")
     sql("SELECT queen.enqueue('jobs', '0')")
     sql("SELECT queen.dequeue('jobs', 1, '1 hour')")

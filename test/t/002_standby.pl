@@ -15,6 +15,7 @@ my $sql = sub { return $primary->safe_psql('postgres', $_[0]) };
 
 $sql->(q{SELECT queen.push_batch('q', '[0, 1, 2]')});
 my $lease = $sql->(q{SELECT DISTINCT lease FROM queen.pop('q', 'g', 2, lease_time => '1 h')});
+$sql->(q{SELECT queen.subscribe('q', 'blocked')});
 my $nacked = $sql->(q{SELECT queen.nack(lease, delay => '1 h') FROM queen.pop('q', 'blocked')});
 is($nacked, 'retry', 'a head is blocked');
 my ($job, $receipt) = split /\|/, $sql->(q{

@@ -250,7 +250,7 @@ is($sql->(q{SELECT state, held FROM queen.stat_consumers('log')}), 'working|', '
 # ---- the installation
 
 my $of_database = sub { return $sql->(q{SELECT string_agg(code, ' ') FROM queen.list_problems() WHERE queue IS NULL}) };
-$sql->(q{SELECT queen.pop('log', 'wide')});
+$sql->(q{SELECT queen.subscribe('log', 'wide'); SELECT queen.pop('log', 'wide')});
 is($of_database->(), 'hotlist_full', 'more partitions have work than the hot-list holds');
 $sql->(q{SELECT queen.drop_queue('log'); CALL queen.maintain()});
 is($of_database->(), '', '... and then no longer');

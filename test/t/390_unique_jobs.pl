@@ -1,4 +1,4 @@
-# A dedup_key with a window of its own, among roles, after a job's death, and for a job's next run.
+# A dedup_key with a window of its own, among roles, after a job's death, and beside a running job.
 # tier: quick
 use strict;
 use warnings;
@@ -81,16 +81,9 @@ is(sql("$retry, out_of_order => true)"), 1, 'unless the call accepts it');
 
 put('next', 1);
 my $held = take('next');
-sql(q{BEGIN; SELECT queen.enqueue('next', '9', dedup_key => 'k'); ROLLBACK});
-put('next', 2);
-$other->query_safe(q{SELECT queen.enqueue('next', '8', dedup_key => 'k')});
-is(jobs('next'), '1 running', 'a job\'s next run does not start beside it');
-sql("BEGIN; SELECT queen.complete($held); ROLLBACK; SELECT queen.complete($held)");
-is(jobs('next'), '2 ready', 'but follows its completion in a later transaction');
-$held = take('next');
-put('next', 3);
-sql("SELECT queen.fail($held)");
-is(jobs('next'), '2 dead', 'and nothing else');
+sql(q{SET client_min_messages = error; SELECT queen.enqueue('next', '2', dedup_key => 'k')});
+sql("SELECT queen.complete($held)");
+is(jobs('next'), '', 'a duplicate of a running job is dropped, even on the connection that took that job');
 
 $_->quit foreach $main, $other;
 done_testing();

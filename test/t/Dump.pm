@@ -77,6 +77,7 @@ sub fill_queues
 
 	# groups and what they have taken
 	$sql->(q{SELECT queen.push_batch('groups', '[0, 1, 2, 3, 4]'); SELECT queen.subscribe('groups', g, s) FROM (VALUES ('early', 'earliest'),
+		('leases', 'earliest'), ('over', 'earliest'), ('nacks', 'earliest'),
 		('late', 'latest'), ('timed', now()::text), ('paused', 'earliest'), ('retired', 'latest')) v (g, s); SELECT queen.pause('groups', 'paused')});
 	my $lease = $sql->(q{SELECT DISTINCT lease FROM queen.pop('groups', 'leases', 3, lease_time => '11 h')});
 	my $over = $sql->(q{SELECT lease FROM queen.pop('groups', 'over', lease_time => '1 s')});
@@ -85,7 +86,7 @@ sub fill_queues
 	$sql->(q{SELECT queen.unsubscribe('groups', 'retired')});
 	foreach my $queue ('dropped', 'purged')
 	{
-		$sql->("SELECT queen.push('$queue', '1'); SELECT queen.pop('$queue'); SELECT queen.nack(lease, dead => true) FROM queen.pop('$queue', 'other')");
+		$sql->("SELECT queen.push('$queue', '1'); SELECT queen.pop('$queue'); SELECT queen.subscribe('$queue', 'other'); SELECT queen.nack(lease, dead => true) FROM queen.pop('$queue', 'other')");
 	}
 	$sql->(q{SELECT queen.drop_queue('dropped'); SELECT queen.purge_queue('purged')});
 	$sql->(q{SELECT queen.create_queue('limited', 'work', '{"rate_limit_per_key": 1, "rate_interval_per_key": "20 days", "message_ttl": "20 days"}');
@@ -258,7 +259,7 @@ sub check_copy
 
 	# a work queue
 	my ($id, $receipt) = split / /, $seen->{held};
-	is($there->("SELECT queen.change_visibility('$id', '$receipt', '1 h') > now() + interval '50 min', queen.complete('$id', '$receipt'), queen.complete('$id', '$receipt')"), 't|t|f',
+	is($there->("SELECT queen.change_visibility('$id', '$receipt', '1 h') > now() + interval '50 min', queen.complete('$id', '$receipt'); SELECT queen.complete_batch('{$id}', '{$receipt}')"), "t|t\nf",
 		"$database: a receipt is good, once");
 	$there->(q{SELECT queen.enqueue_batch('limited', '[3, 4]', key => 'b', dedup_keys => '["y", "z"]')});
 	is($there->(q{SELECT message FROM queen.dequeue('limited', 10)}), 4, "$database: rates and dedup keys of jobs still count");
@@ -280,7 +281,7 @@ sub check_copy
 	$there->(q{SELECT queen.push('groups', '5')});
 	is($pop->('groups', 'late') . $pop->('groups', 'timed'), '55', "$database: a new one for all");
 	is($there->(q{SELECT string_agg(msg_offset::text, ' ') FROM queen.peek('groups')}), '0 1 2 3 4 5', "$database: behind the old offsets");
-	is($there->(q{SELECT queen.retry_dead('groups', consumer_group => 'early', to_group_only => false)}) . $pop->('groups', 'early'), '15 0', "$database: a dead letter is pushed again, behind them too");
+	is($there->(q{SELECT queen.retry_dead('groups', consumer_group => 'early', to_group_only => false, out_of_order => true)}) . $pop->('groups', 'early'), '15 0', "$database: a dead letter is pushed again, behind them too");
 
 	# what is due later, as if it were by now; the pulse may be as fast
 	$there->(q{UPDATE queen.log_timers SET deliver_at = now() WHERE queue = 'later'; UPDATE queen.log_timer_rules SET next_at = now() WHERE queue = 'later'});

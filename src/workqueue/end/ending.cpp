@@ -137,7 +137,7 @@ run_outcome_of(JobEnd end)
 /* Every end of a single job passes here, whichever table held it. */
 void
 conclude(const QueueRow *queue, const core::Uuid &id, JobEnd end, bool may_hold_key, int16 flow = 0,
-		 bool is_dead = false, TimestampTz completed_delivery = 0)
+		 bool is_dead = false)
 {
 	ereport(DEBUG1, (errmsg_internal("queen: job of queue \"%s\" has ended: %s", queue->name, name_of(end)),
 					 errdetail_internal("Its id is %s.", uuid_text(id))));
@@ -147,7 +147,7 @@ conclude(const QueueRow *queue, const core::Uuid &id, JobEnd end, bool may_hold_
 	if (may_hold_key && end != JobEnd::completed && end != JobEnd::replaced)
 		job_note_add(queue->log_id, id, JobNote::lost);
 	if (!is_replacement(end))
-		job_ended_hook(queue, id, completed_delivery);
+		job_ended_hook(queue, id);
 }
 
 } // namespace
@@ -326,8 +326,7 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 		if (end == JobEnd::expired)
 			count(Event::discarded);
 	}
-	conclude(queue, id, end, true, row->flow, is_dead,
-			 end == JobEnd::completed ? DatumGetTimestampTz(row->values[message_col_delivered_at]) : 0);
+	conclude(queue, id, end, true, row->flow, is_dead);
 }
 
 void

@@ -4,13 +4,13 @@
 #ifndef QUEEN_WORKQUEUE_END_ENDING_H
 #define QUEEN_WORKQUEUE_END_ENDING_H
 
+#include "message/headers.h"
 #include "queue/queues.h"
 #include "timer_store/timer_rows.h"
 #include "workqueue/rows/job_notes.h"
 #include "workqueue/rows/message_rows.h"
 #include "workqueue/stats/type_notes.h"
 #include "workqueue/steps/step_rows.h"
-#include "message/headers.h"
 
 namespace queen
 {
@@ -105,11 +105,8 @@ job_results_purge(const pg_uuid_t *tenant, const core::Uuid &id, Datum headers)
 /* job_end leaves this to the caller for a completed job that is needed. result is a jsonb, or 0. */
 void job_end_needed(const QueueRow *queue, const core::Uuid &id, const char *fate, Datum result);
 
-/*
- * job_end calls this unless the job was replaced, so that put/dedup can enqueue its successor. completed_delivery is the
- * delivered_at of a completed job, or else 0. Set by _PG_init.
- */
-using JobEndedHook = void (*)(const QueueRow *queue, const core::Uuid &id, TimestampTz completed_delivery);
+/* job_end calls this unless the job was replaced, so that put/dedup can enqueue its successor. Set by _PG_init. */
+using JobEndedHook = void (*)(const QueueRow *queue, const core::Uuid &id);
 extern JobEndedHook job_ended_hook;
 
 /*

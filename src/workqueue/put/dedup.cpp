@@ -143,7 +143,7 @@ keep_earlier(PutTarget *target, KeyHolder *earlier, const WorkMessage *duplicate
 		survivor_merge_waiting(target, &earlier->row, duplicate);
 	if (may_be_running(earlier) && target->queue.options.dedup_until == DedupUntil::done &&
 		!earlier->key.is_in_own_window(target->now))
-		successor_remember(&earlier->row, duplicate);
+		successor_remember(&target->queue, &earlier->row, duplicate);
 }
 
 /* A jsonb, or 0. */
@@ -451,13 +451,11 @@ work_dedup_has_passed(const QueueRow *queue, Name dedup_key, const core::Uuid &f
 }
 
 void
-work_dedup_continue(const QueueRow *queue, const core::Uuid &ended, TimestampTz completed_delivery)
+work_dedup_continue(const QueueRow *queue, const core::Uuid &ended)
 {
 	const WorkMessage *successor = successor_of(ended);
 	PutTarget target;
 
-	if (successor == nullptr)
-		successor = successor_carried(ended, completed_delivery);
 	if (successor == nullptr)
 		return;
 

@@ -65,7 +65,7 @@ void work_dedup_insist(PutTarget *target, const core::Uuid &hash, const core::Uu
 bool work_dedup_has_passed(const QueueRow *queue, Name dedup_key, const core::Uuid &from);
 
 /* This transaction has ended a job: enqueue the duplicate that it dropped for it, if there is one. */
-void work_dedup_continue(const QueueRow *queue, const core::Uuid &ended, TimestampTz completed_delivery);
+void work_dedup_continue(const QueueRow *queue, const core::Uuid &ended);
 
 /* Delete keys that no longer reject anything, as sweep_step does, and end jobs that were cancelled or replaced. */
 bool work_dedup_expire_step(BlockNumber *next);

@@ -53,7 +53,6 @@ void
 ended(bool committed)
 {
 	kept_array_clear(&notes);
-	successors_end_transaction(committed);
 }
 
 /* Find or create the queue, and lock its log. Returns the shard. */
@@ -98,7 +97,7 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 
 /* a rollback to a savepoint releases the locks, so it drops their notes */
 const TransactionParticipant put_participant = {
-	successors_carry, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
+	successors_warn, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
 
 void
 put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create)

@@ -5,8 +5,6 @@
  */
 #include "workqueue/put/survivor.h"
 
-#include <utility>
-
 #include "server/calls/uuids.h"
 #include "workqueue/put/moves.h"
 #include "workqueue/rows/receipts.h"
@@ -96,8 +94,8 @@ struct Remembered
 	core::Uuid running;
 	TransactionId xid; /* of the subtransaction, so that a rollback to a savepoint cancels it */
 	WorkMessage successor;
-	TimestampTz own_delivery; /* its delivered_at if this session has taken the running job, or else 0 */
-	Remembered *previous;	  /* what such a rollback leaves */
+	const char *own_queue; /* its name, if this session has taken the running job */
+	Remembered *previous;  /* what such a rollback leaves */
 };
 
 /* In TopTransactionContext. */
@@ -120,9 +118,9 @@ create_table()
 
 /* A successor without content stands for none. */
 void
-remember(const core::Uuid &running, const WorkMessage &successor, TimestampTz own_delivery = 0)
+remember(const core::Uuid &running, const WorkMessage &successor, const char *own_queue = nullptr)
 {
-	Remembered next = {running, GetCurrentTransactionId(), successor, own_delivery, nullptr};
+	Remembered next = {running, GetCurrentTransactionId(), successor, own_queue, nullptr};
 
 	if (remembered == nullptr)
 		create_table();
@@ -143,67 +141,10 @@ current_of(const Remembered *entry)
 	return entry != nullptr && entry->successor.content != 0 ? entry : nullptr;
 }
 
-WorkMessage
-copy_into(MemoryContext context, WorkMessage message)
-{
-	const MemoryContext caller = MemoryContextSwitchTo(context);
-
-	message.content = datumCopy(message.content, false, -1);
-	if (message.headers != nullptr)
-		message.headers = (Jsonb *) DatumGetPointer(datumCopy(PointerGetDatum(message.headers), false, -1));
-	MemoryContextSwitchTo(caller);
-	return message;
-}
-
-struct Carried
-{
-	core::Uuid running;
-	TimestampTz delivered_at;
-	WorkMessage successor;
-	Carried *next;
-};
-
-/* In TopMemoryContext, the newest first. */
-constinit struct
-{
-	Carried *first;
-	int count;
-	int uncommitted; /* the first so many */
-	int sweep_above;
-} carried = {};
-
-void
-carried_remove(Carried **link)
-{
-	Carried *entry = std::exchange(*link, (*link)->next);
-
-	pfree(DatumGetPointer(entry->successor.content));
-	if (entry->successor.headers != nullptr)
-		pfree(entry->successor.headers);
-	pfree(entry);
-	carried.count--;
-}
-
-/* Using a successor does not remove it, since that transaction may roll back. And another session may end its job. */
-void
-carried_sweep()
-{
-	MessageTable messages;
-
-	message_table_open(&messages, AccessShareLock);
-	for (Carried **link = &carried.first; *link != nullptr;)
-		if (index_count_rows(messages.table, messages.by_id, {&(*link)->running}) == 0)
-			carried_remove(link);
-		else
-			link = &(*link)->next;
-	message_table_close(&messages);
-	carried.sweep_above = 2 * carried.count;
-}
-
 } // namespace
 
 void
-successor_remember(const MessageRow *running, const WorkMessage *successor)
+successor_remember(const QueueRow *queue, const MessageRow *running, const WorkMessage *successor)
 {
 	const core::Uuid id = uuid_from_datum(running->values[message_col_id]);
 	const WorkMessage *first = successor_of(id);
@@ -217,8 +158,16 @@ successor_remember(const MessageRow *running, const WorkMessage *successor)
 		return;
 	next.priority = successor->priority;
 	next.order = 0;
-	remember(id, first == nullptr ? copy_into(TopTransactionContext, next) : next,
-			 is_own ? DatumGetTimestampTz(running->values[message_col_delivered_at]) : 0);
+	if (first == nullptr)
+	{
+		const MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
+
+		next.content = datumCopy(next.content, false, -1);
+		if (next.headers != nullptr)
+			next.headers = (Jsonb *) DatumGetPointer(datumCopy(PointerGetDatum(next.headers), false, -1));
+		MemoryContextSwitchTo(caller);
+	}
+	remember(id, next, is_own ? MemoryContextStrdup(TopTransactionContext, queue->name) : nullptr);
 }
 
 void
@@ -239,41 +188,28 @@ successor_of(const core::Uuid &running)
 	return entry != nullptr ? &entry->successor : nullptr;
 }
 
-const WorkMessage *
-successor_carried(const core::Uuid &running, TimestampTz delivered_at)
-{
-	for (const Carried *entry = carried.first; entry != nullptr; entry = entry->next)
-		if (entry->running == running && entry->delivered_at == delivered_at)
-			return &entry->successor;
-	return nullptr;
-}
-
+/* Only once, because in a pool of connections the sender may well be somebody else. */
 void
-successors_carry()
+successors_warn()
 {
+	static constinit bool warned = false;
+	const char *queue = nullptr;
 	HASH_SEQ_STATUS all;
 
-	if (remembered == nullptr)
+	if (remembered == nullptr || warned)
 		return;
-	if (carried.count > carried.sweep_above)
-		carried_sweep();
 	hash_seq_init(&all, remembered);
 	while (const void *found = hash_seq_search(&all))
 		if (const Remembered *entry = current_of((const Remembered *) found);
-			entry != nullptr && entry->own_delivery != 0)
-		{
-			auto *kept = (Carried *) MemoryContextAlloc(TopMemoryContext, sizeof(Carried));
-
-			*kept = {entry->running, entry->own_delivery, copy_into(TopMemoryContext, entry->successor), carried.first};
-			carried = {kept, carried.count + 1, carried.uncommitted + 1, carried.sweep_above};
-		}
-}
-
-void
-successors_end_transaction(bool committed)
-{
-	for (int left = std::exchange(carried.uncommitted, 0); !committed && left > 0; left--)
-		carried_remove(&carried.first);
+			entry != nullptr && entry->own_queue != nullptr &&
+			(queue == nullptr || strcmp(entry->own_queue, queue) < 0))
+			queue = entry->own_queue;
+	warned = queue != nullptr;
+	if (warned)
+		ereport(WARNING,
+				(errmsg("a job of queue \"%s\" was dropped as a duplicate of one that this session is running", queue),
+				 errdetail("This session will not warn again."),
+				 errhint("To enqueue a job's next run under its dedup_key, pass deliver_at => now().")));
 }
 
 } // namespace queen

@@ -25,21 +25,16 @@ void survivor_merge_running(PutTarget *target, const MessageRow *survivor, const
 
 /*
  * A job may enqueue its own next run before it is acknowledged. So a transaction remembers a duplicate that it dropped
- * for a running job, and enqueues it if it ends that job. The session that has taken the job remembers it beyond the
- * commit, for that delivery's completion. A job that is delivered again sends its next run again.
+ * for a running job, and enqueues it if it ends that job.
  */
-void successor_remember(const MessageRow *running, const WorkMessage *successor);
+void successor_remember(const QueueRow *queue, const MessageRow *running, const WorkMessage *successor);
 void successor_forget(const core::Uuid &running);
 
 /* Null if there is none. */
 const WorkMessage *successor_of(const core::Uuid &running);
 
-/* The same from an earlier transaction of this session, during that delivery. */
-const WorkMessage *successor_carried(const core::Uuid &running, TimestampTz delivered_at);
-
-/* For put_participant: carry this transaction's successors beyond its commit. The second never raises. */
-void successors_carry();
-void successors_end_transaction(bool committed);
+/* Before the commit: warn if a job of this session has sent a next run that will not be enqueued. */
+void successors_warn();
 
 } // namespace queen
 
