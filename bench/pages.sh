@@ -33,7 +33,11 @@ fill() {
 	use_database "$1"
 	execute "SELECT queen.create_queue('jobs', 'work', '{\"max_in_flight_per_key\": 1}'), queen.create_queue('log', 'log', '{\"retry_delay\": \"1 h\"}')"
 	in_steps $((jobs[$1] / 10)) "queen.enqueue('jobs', to_jsonb(n), headers => jsonb_build_object('queen_type', 'Job' || n % 1000))"
-	in_steps $((jobs[$1] / 10)) "(SELECT queen.fail(message_id, receipt, 'no order ' || n) FROM queen.dequeue('jobs'))"
+	execute "DO \$\$ BEGIN LOOP
+		PERFORM queen.fail(message_id, receipt, 'no order ' || message::text) FROM queen.dequeue('jobs', 10000, '1 h');
+		EXIT WHEN NOT FOUND;
+		COMMIT;
+	END LOOP; END \$\$"
 	in_steps "${jobs[$1]}" "queen.enqueue('jobs', to_jsonb(n), key => (n % 1000)::text)"
 	make_partitions log "${partitions[$1]}"
 	execute "SELECT queen.subscribe('log', 'g')"
