@@ -8,8 +8,7 @@
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-messages=${MESSAGES:-20000} queen=${QUEEN:-build/cli/queen}
-[ -n "${QUEEN:-}" ] || make -s -C cli
+messages=${MESSAGES:-20000} queen=${QUEEN:-queen}
 QUEEN_WEBHOOK_SECRET=$(head -c 32 /dev/urandom | base64)
 export QUEEN_WEBHOOK_SECRET no_proxy=127.0.0.1
 
