@@ -131,6 +131,7 @@ def main():
     with conn, conn.cursor() as cur:
         cur.execute("""
             SELECT queen.create_queue('jobs', 'work');
+            SELECT queen.subscribe('load', 'leases'), queen.subscribe('load', 'at once');
             CREATE TABLE sent (partition text, n int, PRIMARY KEY (partition, n));
             CREATE TABLE received (id bigserial PRIMARY KEY, consumer_group text, partition text, n int)""")
     conn.close()
