@@ -78,7 +78,8 @@ def backlog(session: Session) -> None:
 
 
 def open_transaction(session: Session) -> None:
-    session.rows("BEGIN; SELECT FROM queen.list_jobs('jobs'), queen.search_dead('jobs'), queen.list_messages('events')")
+    session.rows("BEGIN; SELECT FROM queen.list_jobs('jobs', max_rows => 100), "
+                 "queen.search_dead('jobs', max_rows => 100), queen.list_messages('events', max_rows => 100)")
     done.wait(90)
     session.rows("COMMIT")
 
