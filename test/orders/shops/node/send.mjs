@@ -3,5 +3,10 @@ import * as orders from './orders.mjs';
 
 for await (const line of createInterface({ input: process.stdin })) {
   const [verb, order] = line.split(' ');
-  console.log(await orders[verb](Number(order)));
+  try {
+    console.log(await orders[verb](Number(order)));
+  } catch (error) {
+    if (verb !== 'approve' || error.code !== '42704') throw error;
+    console.log('absent');
+  }
 }
