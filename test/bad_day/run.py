@@ -143,7 +143,7 @@ def main() -> None:
         return
     usual = USUAL if version is CURRENT and not arguments.short else SHIPPED
     if arguments.upgrade:   # the upgrade's steps stop the workers of Rails first
-        usual = [name for name in usual if name != "rails"]
+        usual = [name for name in usual if name != "activejob"]
     if not (subjects := available(arguments.subjects or usual)):
         return
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted"))
