@@ -37,6 +37,11 @@ class App(NamedTuple):
     worker: list[str]
     producer: list[str]
 
+    @property
+    def error_class(self) -> str:
+        """All that the metrics have of the error, whose text may quote a message."""
+        return self.error.partition(":")[0]
+
 
 def app_of(subject: str) -> App:
     if subject == "celery":
@@ -113,7 +118,7 @@ class Shop:
     def in_alerts(self) -> set[str]:
         summaries = {it["annotations"]["summary"] for it in alerts(self.prometheus) if it["state"] == "firing"}
         return {name for name, app in self.apps.items()
-                if f"Jobs of type {app.type} fail in queue {app.queue}: {app.error}" in summaries}
+                if f"Jobs of type {app.type} fail in queue {app.queue}: {app.error_class}" in summaries}
 
     def linked_pages(self, app: App) -> Iterator[str]:
         for link in map(html.unescape, re.findall(r'<a [^>]*href="(/[^"#]*)', self.visitor.get("/").body)):
@@ -138,7 +143,7 @@ def steps(shop: Shop) -> Iterator[tuple[str, object]]:
             "order-invoice" in page and app.error in page and "order-stray" not in page
             for page in shop.linked_pages(app)))
     for name in shop.apps:
-        yield f"{name}: an alert names the type and its cause", shop.trade_until(lambda: name in shop.in_alerts())
+        yield f"{name}: an alert names type and error class", shop.trade_until(lambda: name in shop.in_alerts())
     shop.set_broken(False)
     yield "the alerts end after the repair", shop.trade_until(
         lambda: not any(it["labels"]["alertname"].endswith("Fail") for it in alerts(shop.prometheus)))
