@@ -24,7 +24,7 @@ CREATE FUNCTION queen.seek_to_time(queue text, consumer_group text, at timestamp
 	allow_gap boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek_to_time';
 COMMENT ON FUNCTION queen.seek_to_time(text, text, timestamptz, text, boolean) IS
-'Like queen.seek, but moves to the first messages pushed at or after the given time, or else to the end. Messages of one commit have the same time.';
+'Like queen.seek, but moves to the first messages pushed at or after the given time, or else to the end. Messages of one commit have the same time. A time in the past that would skip messages raises 55000, unless you pass allow_gap.';
 
 CREATE FUNCTION queen.seek_to_end(queue text, consumer_group text, partition text DEFAULT queen.optional(NULL::text))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek_to_end';

@@ -177,6 +177,19 @@ move_all_cursors(Seek *seek, Snapshot snapshot)
 	return count;
 }
 
+/* A time in the past usually means a replay, which must not give up an older backlog or a blocked message. */
+void
+refuse_skipping(const Seek *seek)
+{
+	if (seek->to == SeekTo::time && seek->moved_forward && seek->at < GetCurrentTransactionStartTimestamp())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("consumer group \"%s\" of queue \"%s\" has not completed all messages before %s",
+						seek->moves.group.name, seek->moves.queue.name, timestamptz_to_str(seek->at)),
+				 errdetail("The seek would skip them."),
+				 errhint("Seek to an earlier time, or in single partitions. To skip them, pass allow_gap => true.")));
+}
+
 /* Read the arguments queue, consumer_group, partition and allow_gap, and move the cursors. */
 Datum
 run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
@@ -216,7 +229,10 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 	cursor_moves_close(&seek->moves);
 	/* after the moves, since retention may have deleted more until then */
 	if (seek->to != SeekTo::end && !(has_argument(fcinfo, partition_argno + 1) && PG_GETARG_BOOL(partition_argno + 1)))
+	{
 		refuse_gap(queue, partition_id, seek->to == SeekTo::time ? seek->at : DT_NOBEGIN, seek->offset);
+		refuse_skipping(seek);
+	}
 	if (seek->moved_forward)
 		audit_queue(psprintf("moved consumer group %s past messages of", audit_quote(seek->moves.group.name)),
 					name_from_cstring(queue->name));

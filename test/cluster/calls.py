@@ -61,7 +61,8 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("retry_blocked", p.rows("""SELECT retry_blocked('q', 'g', jsonb_build_object('partition', %s::text)),
         retry_blocked('q', 'g'), deleted_until('q')""", keys[2]), [(1, 2, None)])
     check("ack_all", len(p.drain("q")), 7)
-    check("seek", p.rows("SELECT seek('q', 'g', 0, %s), seek_to_time('q', 'g', now()), seek_to_end('q', 'g')", keys[2]),
+    check("seek", p.rows("SELECT seek('q', 'g', 0, %s), seek_to_time('q', 'g', 'infinity'), seek_to_end('q', 'g')",
+                         keys[2]),
           [(1, 3, 3)])
     check("peek and find", p.column("SELECT place FROM peek('q', %s) m, find('q', m.message_id)", keys[0]), ["log"] * 2)
     p.rows("""SELECT push('one', '1'), configure('one', '{"max_deliveries": 9}')""")

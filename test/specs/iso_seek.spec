@@ -56,7 +56,7 @@ step end	{ SELECT queen.seek_to_end('q', 'g'); }
 step far	{ SELECT queen.seek('q', 'g', 1000, 'Default'); }
 step behind	{ SELECT queen.seek('q', 'g', 4, 'Default'); }
 step late	{ SELECT queen.seek_to_time('q', 'g', 'infinity'); }
-step highest	{ SELECT queen.seek_to_time('q', 'g', (SELECT max(created_at) FROM queen.log_segments)); }
+step highest	{ SELECT queen.seek_to_time('q', 'g', (SELECT max(created_at) FROM queen.log_segments), allow_gap => true); }
 # another group has passed all that there is
 step other	{ DO $$ BEGIN PERFORM queen.subscribe('q', 'other'); END $$; SELECT count(*) FROM queen.pop('q', 'other', 10, auto_ack => true); }
 step row	{ SELECT name, committed, lease IS NOT NULL AS leased FROM queen.log_cursors JOIN queen.log_groups USING (group_id) ORDER BY 1; }

@@ -33,7 +33,7 @@ $sql->(q{
 			WHEN 4, 5 THEN PERFORM queen.unsubscribe('churn', g);
 			WHEN 6 THEN PERFORM queen.seek('churn', g, (random() * 100)::bigint, 'p' || 1 + (random() * 3)::int);
 			WHEN 7 THEN PERFORM queen.seek_to_end('churn', g, 'p' || 1 + (random() * 3)::int);
-			WHEN 8 THEN PERFORM queen.seek_to_time('churn', g, now() - random() * interval '1 s');
+			WHEN 8 THEN PERFORM queen.seek_to_time('churn', g, now() - random() * interval '1 s', allow_gap => true);
 			WHEN 9 THEN IF queen.pause('churn', g) THEN PERFORM queen.resume('churn', g); END IF;
 			WHEN 10 THEN PERFORM sum(lag) FROM queen.lag('churn', g); PERFORM sum(lag) FROM queen.list_groups('churn');
 			ELSE

@@ -104,7 +104,7 @@ is(sql($keys), $first_ids, 'dedup keys last for their window');
 time_passes($hour / 2);
 sql(q{SELECT queen.push(name, '3') FROM unnest('{delayed, short, times}'::text[]) name;
 	SELECT queen.subscribe('times', 'since', (now() - interval '10 min')::text), queen.subscribe('times', 'seeker');
-	SELECT queen.seek_to_time('times', 'seeker', now() - interval '10 min')});
+	SELECT queen.seek_to_time('times', 'seeker', now() - interval '10 min', allow_gap => true)});
 is(popped('times', 'since') . popped('times', 'seeker'), '33', 'a start and a seek go by the corrected times');
 
 time_passes($hour * 3 / 4);

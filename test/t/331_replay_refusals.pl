@@ -81,6 +81,12 @@ is(sql(q{SELECT count(*) FROM queen.list_partitions('short')}), '0', 'the partit
 like(warnings_of("SELECT queen.seek_to_time('short', 'g', '$last')"), qr/would be incomplete/, 'and a replay still misses their messages');
 sql(q{SELECT queen.purge_queue('one'); SELECT send('one', '{1}')});
 is(warnings_of(q{SELECT queen.seek('one', 'g', 0)}), '', 'offsets that begin late are no loss');
+
+sql(q{SELECT queen.subscribe('behind', 'g'), queen.push('behind', '1', 'old')});
+advance_clock(7200);
+my $last_hour = q{SELECT queen.seek_to_time('behind', 'g', now() - interval '1 hour'};
+like(warnings_of("$last_hour)"), qr/has not completed all messages before/, 'a replay does not skip an older backlog');
+is(warnings_of("$last_hour, allow_gap => true)") . sql(q{SELECT sum(lag) FROM queen.lag('behind', 'g')}), '0', 'unless the call accepts that');
 is(sql('SELECT count(*) FROM queen.verify()'), '0', 'verify finds nothing');
 
 check_log($node);

@@ -164,7 +164,7 @@ Statement
 ask_allow_gap(Plan &plan)
 {
 	return plan.ask_flag("allow_gap", "Even if the replay is incomplete",
-						 "Retention may have deleted some of the messages from there on.");
+						 "Retention may have deleted some messages from there on, or earlier ones may be skipped.");
 }
 
 void

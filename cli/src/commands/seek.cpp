@@ -48,7 +48,7 @@ const CommandEntry seek_entry({
 		{"end", 0, nullptr, "past all messages"},
 		{"time", 0, "TIME", "to the first message pushed at this time or later; 2h means two hours ago"},
 		{"offset", 0, "OFFSET", "to this offset of the partition, or of \"Default\""},
-		{"allow-gap", 0, nullptr, "replay even if retention has deleted some of the messages"},
+		{"allow-gap", 0, nullptr, "move even if messages are deleted already, or would be skipped"},
 		dry_run_option,
 		yes_option,
 		format_option,

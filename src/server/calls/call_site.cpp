@@ -75,7 +75,7 @@ has_filter(FunctionCallInfo fcinfo, int argno, const char *what)
 		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("%s must not be null", what),
 						errdetail("A null %s would not restrict the call.", what),
 						errhint("Skip the call if there is no value. If you mean no restriction, omit the argument, "
-								"or wrap it in queen.optional().")));
+								"or wrap it in queen.optional(), with a cast to its type.")));
 	return !PG_ARGISNULL(argno);
 }
 
