@@ -349,7 +349,8 @@ def seek(db):
     contains(db.error(*words, "--time", third, status=2), "2 skipped, 2 delivered again", '"m2"  repeated',
              '"m0"  skipped', "--yes")
     equal(pop(db, "billing"), [])
-    for options, partitions, messages in ((["--time", third], 2, 2), (["--beginning"], 2, 4),
+    contains(db.error(*words, "--time", third, "--yes"), "would skip them", "--allow-gap")
+    for options, partitions, messages in ((["--time", third, "--allow-gap"], 2, 2), (["--beginning"], 2, 4),
                                           (["--offset", "3", "--partition", "p"], 1, 1), (["--end"], 2, 0)):
         equal((count(db, *words, *options, "--yes"), len(pop(db, "billing"))), (partitions, messages))
     equal(db.sql("SELECT consumer_group, lag FROM queen.list_groups('orders') ORDER BY 1"),

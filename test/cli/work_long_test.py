@@ -44,7 +44,7 @@ def outlasting(db):
         create(db, lease=lease, worker_timeout=0)
         send(db, 1)
         with Endpoint(lambda request: answer.wait() and 204) as endpoint, \
-                Worker(db, *BOTH, "-c", "4", "--", *HELD) as programs, \
+                Worker(db, *BOTH, "-g", "default", "-c", "4", "--", *HELD) as programs, \
                 Worker(db, "log", "-g", "hooks", "-c", "2", "--url", endpoint.url) as requests:
             answer.clear()
             programs.started(2)
@@ -165,7 +165,7 @@ def long_outage(db):
     create(db, lease=2, attempts=1000, worker_timeout=0)
     send(db, 1)
     with Endpoint(lambda request: threading.Event().wait()) as endpoint, \
-            Worker(db, *BOTH, "-c", "2", "--stop-timeout", "0", "--", *HELD) as programs, \
+            Worker(db, *BOTH, "-g", "default", "-c", "2", "--stop-timeout", "0", "--", *HELD) as programs, \
             Worker(db, "log", "-g", "hooks", "--timeout", "0", "--url", endpoint.url) as requests:
         pids = programs.started(2)
         requests.wait(lambda: endpoint.requests)
