@@ -9,6 +9,7 @@
 
 #include "admin/older_dumps.h"
 #include "admin/publications.h"
+#include "consumer/roster.h"
 #include "server/object_changes.h"
 #include "server/transactions/audit.h"
 
@@ -113,6 +114,8 @@ queen_statements_utility(PlannedStmt *planned, const char *query, bool read_only
 {
 	const char *publication = publication_of(planned->utilityStmt);
 
+	if (IsA(planned->utilityStmt, DiscardStmt) && ((DiscardStmt *) planned->utilityStmt)->target == DISCARD_ALL)
+		roster_note_reset();
 	lock_before_drop(planned->utilityStmt);
 	planned = older_dump_translate(planned);
 	if (planned == nullptr)

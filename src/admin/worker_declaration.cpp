@@ -22,7 +22,7 @@ namespace
 {
 
 /* Unknown fields are refused, so a worker must be able to tell whether the server knows a newer one. */
-constexpr int protocol_version = 1;
+constexpr int protocol_version = 2;
 
 /* How soon a worker that has left its cron rules to another release looks whether that is still there. */
 constexpr int64 deferral = 5 * USECS_PER_SEC;
@@ -370,6 +370,7 @@ queen_worker_declare(PG_FUNCTION_ARGS)
 		{
 			entry->stage = WorkerStage::working;
 			entry->gone_at = 0;
+			entry->times = {};
 		}
 		entry->profile = worker->profile;
 		entry->uses_logs |= worker->uses_logs;

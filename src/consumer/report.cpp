@@ -7,6 +7,7 @@
 #include "consumer/report.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "consumer/own_commits.h"
 #include "log/pop/lease_reports.h"
@@ -43,6 +44,7 @@ enum ReportField : int
 	field_error,
 	field_delay,
 	field_started,
+	field_start,
 	field_ran_us,
 	field_send,
 	field_result, /* this and the following ones are for jobs */
@@ -60,11 +62,13 @@ enum ReportField : int
 
 /* JSON comes as text, so that a value that cannot be parsed fails only its own report. */
 constexpr JsonField report_fields[field_count] = {
-	{"id", UUIDOID},		{"lease", UUIDOID},	   {"outcome", TEXTOID}, {"offset", INT8OID},
-	{"committed", TEXTOID}, {"once", BOOLOID},	   {"error", TEXTOID},	 {"delay", INTERVALOID},
-	{"started", BOOLOID},	{"ran_us", INT8OID},   {"send", TEXTOID},	 {"result", TEXTOID},
-	{"results", TEXTOID},	{"progress", TEXTOID}, {"message", TEXTOID}, {"payload", BYTEAOID},
-	{"headers", TEXTOID},	{"priority", TEXTOID}, {"ttl", INTERVALOID}, {"extra_attempt", BOOLOID},
+	{"id", UUIDOID},	   {"lease", UUIDOID},	   {"outcome", TEXTOID},
+	{"offset", INT8OID},   {"committed", TEXTOID}, {"once", BOOLOID},
+	{"error", TEXTOID},	   {"delay", INTERVALOID}, {"started", BOOLOID},
+	{"start", TEXTOID},	   {"ran_us", INT8OID},	   {"send", TEXTOID},
+	{"result", TEXTOID},   {"results", TEXTOID},   {"progress", TEXTOID},
+	{"message", TEXTOID},  {"payload", BYTEAOID},  {"headers", TEXTOID},
+	{"priority", TEXTOID}, {"ttl", INTERVALOID},   {"extra_attempt", BOOLOID},
 	{"dedup_key", TEXTOID}};
 
 /* In the order of their enums. */
@@ -75,9 +79,22 @@ constexpr const char *status_words[] = {"lost", "locked", "invalid", "cancelled"
 constexpr const char *lost_commit = "a commit of its handler was lost in a crash or failover";
 constexpr const char *rolled_back = "its handler has completed it in a transaction that did not commit";
 
+/* What is done with a report. */
+enum class Treatment : uint8
+{
+	apply,
+	skip,	   /* a heartbeat that is not due */
+	keep_back, /* a heartbeat for a delivery that has to go on waiting to run alone */
+	start,	   /* a heartbeat for one that may start */
+	requeue,   /* a heartbeat for one that a stopping worker need not start */
+	extend,	   /* an outcome that has met a lock, and whose lease must last */
+};
+
 struct Report
 {
 	std::string_view given;
+	Treatment treatment;
+	uint64 bit;			/* see Holding */
 	JobVerdict verdict; /* without a message_id, it is about a partition */
 	int64 offset;
 	std::span<Jsonb *> sends;
@@ -197,6 +214,8 @@ has_dispensable_field(const Report *report)
 bool
 is_dropped(const Report *report, std::string_view name)
 {
+	if (report->treatment == Treatment::extend)
+		return std::ranges::count(std::span(report_fields, field_outcome + 1), name, &JsonField::name) == 0;
 	if (report->refusal != nullptr)
 		return std::ranges::count(std::span(report_fields, field_once + 1), name, &JsonField::name) == 0;
 	return report->result_refusal != nullptr && is_dispensable(report, name);
@@ -246,6 +265,9 @@ parse(Report *report)
 		raise_null_argument("lease");
 	*verdict = {DatumGetUUIDP(fields[field_id].value), DatumGetUUIDP(fields[field_lease].value),
 				outcome_of(fields[field_outcome]), fields[field_error].value};
+	if (report->treatment == Treatment::extend || report->treatment == Treatment::requeue)
+		verdict->end = report->treatment == Treatment::extend ? DeliveryEnd::extend : DeliveryEnd::requeue;
+	(void) json_option_choice(fields[field_start], "start", {"now", "alone"});
 	report->offset = fields[field_offset].isnull ? -1 : DatumGetInt64(fields[field_offset].value);
 	report->sends = json_array_read(json_in_text(fields, field_send), "send");
 	report->results = fields[field_results].value;
@@ -272,7 +294,9 @@ parse(Report *report)
 		verdict->progress = progress_checked(json_in_text(fields, field_progress));
 	if (DatumGetBool(fields[field_once].value))
 		verdict->phase = DeliveryPhase::once;
-	else if (!fields[field_started].isnull && !DatumGetBool(fields[field_started].value))
+	else if (!json_option_flag(fields[field_started], true))
+		verdict->phase = DeliveryPhase::unstarted;
+	if (report->treatment == Treatment::keep_back || report->treatment == Treatment::requeue)
 		verdict->phase = DeliveryPhase::unstarted;
 	if (has_any_from(fields, field_message))
 		verdict->revision = revision_of(fields, verdict->end);
@@ -407,6 +431,8 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 	for (Report &report : reports)
 	{
 		CHECK_FOR_INTERRUPTS();
+		if (report.treatment == Treatment::skip)
+			continue;
 		(report.refusal == nullptr ? parse : parse_as_failure)(&report);
 		discard_if_commit_lost(&report);
 		retry_if_rolled_back(&report);
@@ -421,6 +447,9 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 	}
 	for (Report &report : reports)
 	{
+		if (report.treatment == Treatment::skip)
+			continue;
+
 		JobVerdict *verdict = &report.verdict;
 		const LeaseReport of_log = {verdict->receipt, verdict->end,
 									report.offset,	  (text *) DatumGetPointer(verdict->detail),
@@ -432,6 +461,8 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 			verdict->answer = lease_report(&held, &of_log, worker);
 		report.is_undrained =
 			verdict->message_id == nullptr && verdict->answer.queue_id != 0 && !lease_has_drained(&held);
+		if (verdict->answer.is_void)
+			continue;
 		if (report.results != 0 && verdict->answer.status >= ReportStatus::held)
 			results_write(TextDatumGetCString(report.results),
 						  {verdict->job_queue_id, uuid_from_datum(UUIDPGetDatum(verdict->message_id))});
@@ -484,18 +515,22 @@ void
 write_answer(JsonWriter *out, const Report *report)
 {
 	const ReportAnswer *answer = &report->verdict.answer;
-	const bool is_undone = report->has_lost_commit && answer->status == ReportStatus::done;
+	const bool is_undone = (report->has_lost_commit || answer->is_void) && answer->status == ReportStatus::done;
 
 	out->open(nullptr, '{');
 	out->string("status", status_words[(int) (is_undone ? ReportStatus::lost : answer->status)]);
-	if (answer->status == ReportStatus::held || answer->status == ReportStatus::retrying)
-		out->integer(answer->status == ReportStatus::held ? "lease_ms" : "delay_ms", answer->time / 1000);
+	out->flag("start", report->treatment == Treatment::start && answer->status == ReportStatus::held);
+	if (answer->status == ReportStatus::retrying)
+		out->integer("delay_ms", answer->time / 1000);
+	else if (answer->status == ReportStatus::held && report->treatment != Treatment::skip)
+		out->integer("lease_ms", answer->time / 1000);
 	if (is_undone || (report->has_lost_commit && answer->status == ReportStatus::dead))
 	{
 		ErrorData error = {};
 
 		error.sqlerrcode = errcode_lease_lost;
-		error.message = psprintf("%s, so it is %s", lost_commit, is_undone ? "delivered again" : "a dead letter");
+		error.message = psprintf("%s, so it is %s", answer->is_void ? void_lease_reason : lost_commit,
+								 is_undone ? "delivered again" : "a dead letter");
 		out->error(&error);
 	}
 	else if (report->is_rolled_back &&
@@ -512,17 +547,96 @@ write_answer(JsonWriter *out, const Report *report)
 	out->close('}');
 }
 
+/* Decide what is done with each heartbeat, without parsing any. Returns whether a report is left to apply. */
+bool
+sort_out(LocalArray<Report> *reports, Holding *holding, bool is_working)
+{
+	Report *first_waiting = nullptr;
+
+	for (Report &report : *reports)
+	{
+		std::string_view outcome, start, started;
+		bool carries_more = false;
+
+		json_each_member(report.given, [&](std::string_view name, std::string_view json) {
+			if (name == "lease")
+				report.bit = UINT64CONST(1) << hash_bytes((const unsigned char *) json.data(), (int) json.size()) % 64;
+			else if (name == "outcome" || name == "start" || name == "started")
+				(name == "outcome" ? outcome : name == "start" ? start : started) = json;
+			else
+				carries_more |= name != "id" && name != "once" && name != "committed" && json != "null";
+		});
+		if (outcome != "\"extend\"")
+			continue;
+		report.verdict.answer = {ReportStatus::held};
+		if (start == "\"alone\"" && !is_working)
+			report.treatment = Treatment::requeue;
+		else if (start == "\"alone\"")
+		{
+			report.treatment = (holding->due & report.bit) != 0 ? Treatment::keep_back : Treatment::skip;
+			if (holding->waiting++ == 0)
+				first_waiting = &report;
+		}
+		else
+		{
+			holding->running += started != "false";
+			if (!start.empty() && start != "null")
+				report.treatment = Treatment::start;
+			else if ((holding->due & report.bit) == 0 && report.bit != 0 && !carries_more)
+				report.treatment = Treatment::skip;
+		}
+	}
+	if (first_waiting != nullptr && (holding->running == 0 || holding->has_waited_long))
+	{
+		first_waiting->treatment = Treatment::start;
+		holding->starts_alone = true;
+	}
+	return std::ranges::any_of(*reports, [](const Report &report) { return report.treatment != Treatment::skip; });
+}
+
+/* The obstacle may be in what the outcome sends, and last longer than its lease. */
+void
+extend_if_locked(FunctionCallInfo fcinfo, const Report &report, const Lessee *worker)
+{
+	Report heartbeat = {report.given, Treatment::extend};
+
+	if (report.verdict.answer.status == ReportStatus::locked && !is_heartbeat(&report))
+		(void) try_without_waiting([&] { apply(fcinfo, {&heartbeat, 1}, worker); }, 1);
+}
+
+/* Returns whether the worker must hear of the answer at once. It only forgets an outcome that is lost. */
+bool
+note_holding(Holding *holding, const Report &report)
+{
+	const ReportAnswer *answer = &report.verdict.answer;
+
+	holding->held += answer->status == ReportStatus::held || answer->status == ReportStatus::locked;
+	if (answer->status == ReportStatus::locked)
+		holding->locked |= report.bit;
+	if (answer->interval != 0)
+		holding->interval = Min(holding->interval, answer->interval);
+	if (answer->status == ReportStatus::held)
+		/* a short lease would run out at the worker while this call sleeps */
+		return report.treatment == Treatment::start ||
+			   (report.treatment != Treatment::skip && answer->time < 10 * answer->interval);
+	if (answer->status == ReportStatus::lost)
+		return is_heartbeat(&report);
+	return answer->status == ReportStatus::done ? report.treatment == Treatment::requeue || answer->is_void
+												: answer->status != ReportStatus::locked;
+}
+
 } // namespace
 
 Reported
-reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, bool is_working, JsonWriter *out)
+reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, bool is_working, JsonWriter *out,
+			  Holding *holding)
 {
 	LocalArray<Report> reports = {};
 	Reported reported = {};
 
 	if (!PG_ARGISNULL(argno))
 		read_reports(varlena_bytes(PG_GETARG_DATUM(argno)), &reports);
-	if (reports.count > 0)
+	if (holding != nullptr ? sort_out(&reports, holding, is_working) : reports.count > 0)
 	{
 		/* wait for VACUUM FULL and its like once, and not a little for each report */
 		const bool is_job = !field_json(reports.items, field_id).empty();
@@ -530,14 +644,21 @@ reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, bool is_
 		table_close(open_table(is_job ? Table::messages : Table::log_cursors, RowExclusiveLock), NoLock);
 		apply_apart(fcinfo, {reports.items, (Size) reports.count}, worker, true);
 	}
+	reported.count = reports.count;
 	out->open("answers", '[');
 	for (const Report &report : reports)
 	{
 		const ReportAnswer *answer = &report.verdict.answer;
 
 		write_answer(out, &report);
-		reported.has_news |=
-			report.has_lost_commit || (answer->status != ReportStatus::done && answer->status != ReportStatus::held);
+		if (holding != nullptr)
+		{
+			holding->must_answer |= note_holding(holding, report);
+			if (holding->due == all_heartbeats)
+				extend_if_locked(fcinfo, report, worker);
+		}
+		reported.has_news |= report.has_lost_commit || answer->is_void ||
+							 (answer->status != ReportStatus::done && answer->status != ReportStatus::held);
 		/* a worker whose slots are full asks for nothing, and its sessions may be newer than its leases */
 		if (is_working && answer->held_queue_id != 0)
 			consumer_note(answer->held_queue_id, answer->held_group_id);

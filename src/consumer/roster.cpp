@@ -11,6 +11,7 @@
 #include <tuple>
 #include <utility>
 
+#include "message/awaited_queues.h"
 #include "server/memory/shared_memory.h"
 #include "server/processes/agenda.h"
 #include "server/settings.h"
@@ -143,14 +144,10 @@ my_session()
 	return &roster->sessions[my_proc_number()];
 }
 
-/* A goodbye, a shutdown and pg_terminate_backend say nothing about the worker. */
 void
-at_session_end(int, Datum)
+leave_session(bool has_broken)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	const bool has_broken = (ClientConnectionLost || pgStatSessionEndCause == DISCONNECT_CLIENT_EOF) &&
-							pgStatSessionEndCause != DISCONNECT_KILLED &&
-							(roster_caller.is_direct || roster_caller.statement == GetCurrentStatementStartTimestamp());
 	bool is_news = false;
 
 	if (roster == nullptr)
@@ -176,6 +173,15 @@ at_session_end(int, Datum)
 	LWLockRelease(&roster->lock.lock);
 	if (is_news)
 		wake_keeper();
+}
+
+/* A goodbye, a shutdown and pg_terminate_backend say nothing about the worker. */
+void
+at_session_end(int, Datum)
+{
+	leave_session((ClientConnectionLost || pgStatSessionEndCause == DISCONNECT_CLIENT_EOF) &&
+				  pgStatSessionEndCause != DISCONNECT_KILLED &&
+				  (roster_caller.is_direct || roster_caller.statement == GetCurrentStatementStartTimestamp()));
 }
 
 /* A pooler has a pool for each database and user, and one pool may be exhausted or paused while others work. */
@@ -235,25 +241,13 @@ end_stalled_calls(RosterEntry *entry, TimestampTz now)
 		end(oldest);
 }
 
-/* In session mode, a connection and a session stay together. In transaction mode they may for long, so peers count too. */
 void
-note_link(RosterEntry *entry, int32 announced_pid)
+note_session(RosterEntry *entry)
 {
-	PoolerLink *place = std::end(entry->links) - 1;
+	int32 *place = std::find(entry->session_pids, std::end(entry->session_pids) - 1, MyProcPid);
 
-	if (entry->pooled && entry->links[0].pid == 0)
-		for (const RosterEntry &peer : std::span(roster->entries, (Size) roster->count))
-			entry->shares_sessions |= peer.route == entry->route && peer.has_shared_session &&
-									  peer.last_call > entry->last_call - 5 * USECS_PER_MINUTE;
-	for (PoolerLink &link : entry->links)
-	{
-		entry->has_shared_session |= (link.pid == MyProcPid) != (link.announced_pid == announced_pid);
-		if (link.pid == MyProcPid)
-			place = &link;
-	}
-	entry->shares_sessions |= entry->has_shared_session;
-	std::copy_backward(entry->links, place, place + 1);
-	entry->links[0] = {MyProcPid, announced_pid};
+	std::copy_backward(entry->session_pids, place, place + 1);
+	entry->session_pids[0] = MyProcPid;
 }
 
 /* Workers and sessions that have met have the same pooler. They know it by the earliest time that any has heard of. */
@@ -305,8 +299,12 @@ bool
 note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 {
 	const bool has_returned = std::exchange(entry->is_broken, false) || entry->reachable_since == 0;
+	const bool was_punctual = entry->is_punctual;
 	bool sweeps = news->stage == WorkerStage::stopped;
 
+	/* a sweep may have cut its leases */
+	if (has_returned || entry->gone_at != 0)
+		entry->times.beat_at = 0;
 	entry->last_call = now;
 	entry->woken |= news->wake || news->stage > entry->stage;
 	entry->stage = Max(entry->stage, news->stage);
@@ -320,13 +318,15 @@ note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 	{
 		entry->pooled = !roster_caller.is_direct;
 		entry->route = my_session()->route;
-		note_link(entry, news->backend_pid);
+		note_session(entry);
 		if (entry->pooled)
 			note_pooler(entry, my_session(), now);
 	}
-	/* a wait proves nothing about the connection for heartbeats */
-	if (news->kind != WorkerCallKind::wait && !std::exchange(entry->has_spoken, true) &&
-		news->kind != WorkerCallKind::start)
+	if (news->is_paced)
+		entry->is_punctual = entry->pooled && !news->may_block;
+	/* a wait without the heartbeats, or a wake, proves nothing about the connection for those */
+	if ((news->is_paced || (news->kind != WorkerCallKind::wait && !news->is_mere_wake)) &&
+		!std::exchange(entry->has_spoken, true) && news->kind != WorkerCallKind::start)
 	{
 		/* the heartbeats of this call come first */
 		entry->back_at = now;
@@ -342,7 +342,7 @@ note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 		}
 	if (sweeps && entry->back_at != now)
 		ask_for_sweep(entry, now);
-	return sweeps || has_returned || entry->back_at == now;
+	return sweeps || has_returned || entry->back_at == now || entry->is_punctual != was_punctual;
 }
 
 template <typename Visit>
@@ -378,6 +378,7 @@ roster_init()
 	static constinit SharedPart part = {"queen roster", 0, lay_out, attach_to<roster>, forget_database, measure};
 
 	shared_memory_join(&part);
+	AwaitedQueues::init("queen awaited queues");
 }
 
 RosterEntry
@@ -483,6 +484,13 @@ roster_wait_end()
 		entry->woken = false;
 		entry->last_call = entry->wait_ended_at = GetCurrentTimestamp();
 	});
+}
+
+void
+roster_note_reset()
+{
+	if (roster != nullptr && roster_caller.is_direct && my_session()->key != 0)
+		leave_session(true);
 }
 
 void

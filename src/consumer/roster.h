@@ -60,11 +60,19 @@ struct WorkerProfile
 	QueueFilter cron_queues;
 };
 
-/* A session that a pooler has given to a worker's connection, for which it had announced that process id. */
-struct PoolerLink
+/* What pace.cpp keeps between a worker's calls. Zeros are safe, since all heartbeats are then due. */
+struct PaceTimes
 {
-	int32 pid;
-	int32 announced_pid;
+	TimestampTz beat_at;	   /* when its leases are next extended */
+	int64 interval;			   /* between those heartbeats */
+	uint64 locked;			   /* the reports that met a lock, as in Holding */
+	TimestampTz retry_at;	   /* when those are tried again */
+	TimestampTz rest_until;	   /* behind a pooler, its next call takes nothing before */
+	TimestampTz alone_until;   /* a delivery runs alone, or waits to */
+	TimestampTz careful_until; /* a take has failed lately */
+	TimestampTz taken_at;
+	uint32 lone_takes; /* in a row, that had one delivery each and came as fast as the pace allows */
+	uint32 vain_looks; /* since the last delivery, that found a queue ready */
 };
 
 /* A time of 0 means never. */
@@ -82,12 +90,11 @@ struct RosterEntry
 	bool woken;		/* its wait is to end, or its next one */
 	bool is_broken; /* there has been no call since broke_at */
 	bool has_spoken;
-	bool has_shared_session;
-	bool shares_sessions; /* its pooler is in transaction mode */
-	PoolerLink links[4];  /* the latest first */
-	int32 waiter;		  /* the number of the process that waits for it, plus one */
-	uint64 route;		  /* the same for workers that may share a pooler or proxy; 0: there is none */
-	TimestampTz pooler;	  /* stands for its pooler: see note_pooler */
+	bool is_punctual;	   /* it is pooled, and no handler can keep it from calling every few seconds */
+	int32 session_pids[4]; /* of those that have served it, the latest first */
+	int32 waiter;		   /* the number of the process that waits for it, plus one */
+	uint64 route;		   /* the same for workers that may share a pooler or proxy; 0: there is none */
+	TimestampTz pooler;	   /* stands for its pooler: see note_pooler */
 	TimestampTz first_call;
 	TimestampTz last_call;
 	TimestampTz witnessed_at;
@@ -107,6 +114,7 @@ struct RosterEntry
 	TimestampTz sweep_at; /* when the keeper next looks at its leases */
 	int32 sweeps;		  /* since the last reason for one */
 	WorkerProfile profile;
+	PaceTimes times;
 
 	/* A worker calls at least every half minute. */
 	bool
@@ -120,6 +128,12 @@ struct RosterEntry
 	has_witness() const
 	{
 		return witnessed_at > last_call - 5 * USECS_PER_SEC;
+	}
+
+	bool
+	silence_counts() const
+	{
+		return is_punctual || has_witness();
 	}
 
 	TimestampTz
@@ -146,7 +160,7 @@ struct RosterSession
 	bool
 	is_of_pooler_of(const RosterEntry &worker) const
 	{
-		return std::ranges::count(worker.links, pid, &PoolerLink::pid) > 0 ||
+		return std::ranges::count(worker.session_pids, pid) > 0 ||
 			   (pooler != 0 && pooler == worker.pooler && pooled_at < worker.last_call);
 	}
 };
@@ -160,6 +174,9 @@ struct WorkerNews
 	WorkerStage stage;
 	bool wake;
 	LocalArray<uint32> unanswered;
+	bool is_paced; /* the call states all that it holds */
+	bool may_block;
+	bool is_mere_wake; /* it has no reports */
 };
 
 /* Called once by _PG_init. */
@@ -187,6 +204,9 @@ roster_change(uint64 key, Change change)
 void roster_wait_begin();
 bool roster_wait_is_called_off();
 void roster_wait_end();
+
+/* DISCARD ALL: a pooler that passes for a direct connection has taken this session from its client. Never raises. */
+void roster_note_reset();
 
 /* The call goes on in a new transaction. */
 void roster_note_transaction();

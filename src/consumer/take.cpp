@@ -11,6 +11,7 @@
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
 #include "message/failed_deliveries.h"
+#include "server/transactions/subtransaction.h"
 
 namespace queen
 {
@@ -33,12 +34,13 @@ take_jobs(WorkerTake *take, SetMember *member, int64 share)
 }
 
 bool
-take_partitions(WorkerTake *take, SetMember *member, int64 share)
+take_partitions(WorkerTake *take, SetMember *member, int64 share, int64 batch_size, int64 messages)
 {
 	WorkerDeliveries *deliveries = &take->deliveries;
+	const int64 before = deliveries->count;
+	const int64 most = Min(take->max_messages, deliveries->log_messages + messages);
 	const int64 partitions = Min(share, max_pop_partitions);
-	const ServeLimits limits = {take->max_messages - deliveries->log_messages, partitions, nullptr,
-								take->reported.leases};
+	const ServeLimits limits = {most - deliveries->log_messages, partitions, nullptr, take->reported.leases};
 	const Consumer consumer = {member->queue, member->group};
 	core::hotlist::Micros until;
 	ConsumerState state;
@@ -56,14 +58,13 @@ take_partitions(WorkerTake *take, SetMember *member, int64 share)
 	const PopSink sink = {nullptr, &arrays};
 
 	group_touch(&state.group);
-	lease_arrays_open(&arrays, deliveries, (int) take->batch_size);
+	lease_arrays_open(&arrays, deliveries, (int) batch_size);
 
 	const bool served = serve(&request, &limits, &sink, &until);
-	const int64 taken = deliveries->count - take->count;
+	const int64 taken = deliveries->count - before;
 
 	lease_arrays_close(&arrays);
 	admission_close(&state.admission);
-	take->count += taken;
 	/* it has buried or skipped a message, which a failing delivery must not undo */
 	take->must_commit |= served && taken == 0;
 	take->alone =
@@ -71,7 +72,45 @@ take_partitions(WorkerTake *take, SetMember *member, int64 share)
 	take->lacks_defaults[(int) QueueKind::log] |= taken > 0 && state.group.library_defaults == nullptr;
 	if (served)
 		laps_note_turn(take, member);
-	return taken == partitions;
+	return taken == partitions || deliveries->log_messages == most;
+}
+
+int64
+divide_up(int64 amount, int64 unit)
+{
+	return (amount + unit - 1) / unit;
+}
+
+bool
+take_share(WorkerTake *take, SetMember *member, int64 share)
+{
+	const WorkerDeliveries *deliveries = &take->deliveries;
+	const int64 counted = take->count;
+	const int64 leases_before = deliveries->count;
+	const int64 messages_before = deliveries->log_messages;
+	const bool is_log = member->work_log == 0;
+	SourceLimit *limit = take->limits.of(member);
+	const int64 slot_size = is_log ? limit->messages_per_slot : limit->per_slot;
+	const int64 slots = take->takes_ahead ? divide_up(share, slot_size) : Min(share, limit->slots);
+	/* short leases must not leave the room ahead unused */
+	const int64 wanted =
+		Min(take->takes_ahead ? Max(share, slots * limit->per_slot) : slots * limit->per_slot, max_dequeue_messages);
+
+	if (slots == 0)
+		return false;
+
+	const bool has_more = is_log ? take_partitions(take, member, wanted, limit->batch_size, slots * slot_size)
+								 : take_jobs(take, member, wanted);
+	const int64 leases = deliveries->count - leases_before;
+	const int64 messages = is_log ? deliveries->log_messages - messages_before : leases;
+	const int64 used = Max(divide_up(leases, limit->per_slot), divide_up(messages, slot_size));
+
+	take->count = Min(counted + (take->takes_ahead ? messages : used), take->most);
+	if (!take->takes_ahead)
+		limit->slots -= used;
+	take->has_full_queue |= limit->slots == 0 && take->ahead == 0;
+	take->alone |= worker_deliveries_are_full(deliveries);
+	return has_more;
 }
 
 bool
@@ -80,11 +119,25 @@ take_from(Laps *laps, SetMember *member, int64 share)
 	auto *take = static_cast<WorkerTake *>(laps);
 
 	MemoryContextReset(CurrentMemoryContext);
+	if (!take->is_careful)
+		return take_share(take, member, share);
 
-	const bool has_more = (member->work_log != 0 ? take_jobs : take_partitions)(take, member, share);
+	const WorkerDeliveries before = take->deliveries;
+	StringInfo text = &before.out->text;
+	const int length = text->len;
+	bool has_more = false;
+	ErrorData *error = try_in_subtransaction([&] { has_more = take_share(take, member, share); });
 
-	take->alone |= worker_deliveries_are_full(&take->deliveries);
-	return has_more;
+	if (error == nullptr)
+		return has_more;
+	if (ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_OPERATOR_INTERVENTION)
+		ReThrowError(error);
+	take->deliveries = before;
+	text->data[text->len = length] = '\0';
+	member_set_idle(take->set, member, monotonic_now() + USECS_PER_SEC);
+	take->failures.append(
+		{member, error->sqlerrcode, MemoryContextStrdup(GetMemoryChunkContext(text->data), error->message)});
+	return false;
 }
 
 bool
@@ -115,12 +168,21 @@ look_for_deliveries(void *arg)
 	};
 
 	(void) queue_set_check_install(take->set);
-	if (take->reported.queues.count == 0)
-		std::ranges::for_each(take->set->pending, consider);
-	else
-		for (SetMember &member : take->set->members)
-			consider(&member);
-	laps_run(take);
+	for (const bool takes_ahead : {false, true})
+	{
+		if (takes_ahead && (take->ahead == 0 || take->alone || take->must_commit || take->failures.count > 0))
+			break;
+		take->takes_ahead = takes_ahead;
+		take->most = takes_ahead ? take->ahead : take->slots;
+		take->count = take->contenders.count = 0;
+		if (take->reported.queues.count == 0)
+			std::ranges::for_each(take->set->pending, consider);
+		else
+			for (SetMember &member : take->set->members)
+				consider(&member);
+		laps_run(take);
+		take->is_full = take->count > 0 && take->count == take->most && (takes_ahead || take->ahead == 0);
+	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(per_take);
 	return {true};
@@ -142,7 +204,8 @@ worker_take(WorkerTake *take)
 
 	take->take = take_from;
 	take->contenders.reserve(1);
-	take->contenders.count = 0;
+	if (take->is_careful)
+		take->failures.reserve(1);
 	PG_TRY();
 	{
 		(void) queue_set_wait(take->set, &calls, 0);
@@ -155,7 +218,7 @@ worker_take(WorkerTake *take)
 	}
 	PG_END_TRY();
 	/* from here on, a message can fail the statement only if it cannot be converted for the client */
-	if (commits_first(take) && take->count > 0 && pg_get_client_encoding() == GetDatabaseEncoding())
+	if (commits_first(take) && take->deliveries.count > 0 && pg_get_client_encoding() == GetDatabaseEncoding())
 		failed_delivery_excuse();
 	/* members that were idle may have been looked at */
 	if (take->reported.queues.count > 0)

@@ -6,27 +6,45 @@
 
 #include "consumer/laps.h"
 #include "consumer/report.h"
+#include "consumer/source_limits.h"
 
 namespace queen
 {
 
+struct TakeFailure
+{
+	const SetMember *member;
+	int sqlerrcode;
+	char *message;
+};
+
+/* The laps count slots, and then messages that are taken ahead of those. */
 struct WorkerTake : Laps
 {
 	WorkerDeliveries deliveries;
-	int64 batch_size;		/* of a partition's lease */
-	int64 max_messages;		/* of all those */
-	Reported reported;		/* in this transaction */
+	int64 slots;
+	int64 ahead;
+	SourceLimits limits;
+	int64 max_messages; /* of all partitions' leases */
+	bool is_careful;	/* an error fails only its queue */
+	Reported reported;	/* in this transaction */
+	bool takes_ahead;	/* in these laps */
+
+	/* results */
+	bool is_full;			/* it has taken all that the worker had room for */
+	bool has_full_queue;	/* the same for a queue with a limit */
 	bool lacks_defaults[2]; /* by QueueKind: it has taken from a queue or group that has none of a library */
+	LocalArray<TakeFailure> failures;
 };
 
-/* Take up to take->most deliveries. */
+/* Fill the slots, and take ahead. */
 void worker_take(WorkerTake *take);
 
 /* Is another take likely to find something? */
 inline bool
 worker_take_left_more(const WorkerTake *take)
 {
-	return (take->count > 0 && take->count == take->most) || take->alone || take->must_commit || take->passed;
+	return take->is_full || take->alone || take->must_commit || take->passed;
 }
 
 } // namespace queen

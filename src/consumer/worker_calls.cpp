@@ -7,9 +7,8 @@
 
 #include "consumer/list_wait.h"
 #include "consumer/own_commits.h"
+#include "consumer/pace.h"
 #include "consumer/queue_list.h"
-#include "consumer/roster.h"
-#include "consumer/take.h"
 #include "log/pop/dispatch.h"
 #include "queue/consumers.h"
 #include "server/calls/json.h"
@@ -50,17 +49,31 @@ enum Option : int
 	option_inline,
 	option_bare_type,
 	option_normalized,
+	option_limits,
+	option_ahead,
+	option_seen, /* this and the following ones are only for worker_wait */
+	option_pace_ms,
+	option_may_block,
+	option_look,
+	option_burst,
 	option_count,
 };
 
 constexpr JsonField option_fields[option_count] = {
-	{"backend_pid", INT8OID}, {"state", TEXTOID},	 {"wake", BOOLOID},		  {"unanswered", JSONBOID},
-	{"witness", TEXTOID},	  {"take", INT4OID},	 {"batch_size", INT4OID}, {"max_messages", INT4OID},
-	{"in_order", BOOLOID},	  {"any_kind", BOOLOID}, {"inline", BOOLOID},	  {"bare_type", BOOLOID},
-	{"normalized", BOOLOID}};
+	{"backend_pid", INT8OID}, {"state", TEXTOID},	  {"wake", BOOLOID},	   {"unanswered", JSONBOID},
+	{"witness", TEXTOID},	  {"take", INT8OID},	  {"batch_size", INT4OID}, {"max_messages", INT4OID},
+	{"in_order", BOOLOID},	  {"any_kind", BOOLOID},  {"inline", BOOLOID},	   {"bare_type", BOOLOID},
+	{"normalized", BOOLOID},  {"limits", JSONBOID},	  {"ahead", INT4OID},	   {"seen", INT8OID},
+	{"pace_ms", INT4OID},	  {"may_block", BOOLOID}, {"look", BOOLOID},	   {"burst", BOOLOID}};
 
 /* A wait that keeps something from going on lasts only this long: a pooler's other clients, or a declaration. */
 constexpr int64 short_wait = USECS_PER_SEC;
+
+/* A take that follows the call within this time is hardly more likely to meet a blocked worker than one at its start. */
+constexpr int64 prompt_take = 10'000;
+
+constexpr int32 default_pace_ms = 25;
+constexpr int32 max_pace_ms = 1000;
 
 /* The state of a call. */
 struct WorkerCall
@@ -77,7 +90,43 @@ struct WorkerCall
 	QueueList *list;
 	WorkerTake take;
 	SharedFlush flush;
+	bool is_paced;	   /* its reports state all that the worker holds */
+	bool follows_loss; /* the call before it has had no answer */
+	bool has_no_room;  /* as the worker says, for all queues or one */
+	bool may_be_ready; /* it has not looked, or not taken what it found */
+	bool is_last_look; /* of a burst, which holds nothing and has had nothing to report */
+	Pace pace;
 };
+
+bool
+flag_option(const WorkerCall *call, Option option)
+{
+	return DatumGetBool(call->options[option].value);
+}
+
+/* Of type integer or bigint. */
+int64
+number_option(const WorkerCall *call, Option option, int64 least, int64 most, int64 otherwise)
+{
+	const NullableDatum given = call->options[option];
+	const int64 number =
+		option_fields[option].type == INT8OID ? DatumGetInt64(given.value) : DatumGetInt32(given.value);
+
+	if (given.isnull)
+		return otherwise;
+	if (number < least || number > most)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("option \"%s\" must be between %lld and %lld, not %lld", option_fields[option].name,
+							   (long long) least, (long long) most, (long long) number)));
+	return number;
+}
+
+/* A tag has room for 31 bits, which a busy worker uses up within weeks. */
+uint32
+stored_take(int64 take)
+{
+	return take == 0 ? 0 : (uint32) ((take - 1) % PG_INT32_MAX + 1);
+}
 
 int32
 count_option(const WorkerCall *call, Option option, int32 most, int32 otherwise)
@@ -122,6 +171,20 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 		/* of many in a row, only the first can have reached the server */
 		if (news.unanswered.count < (int) lengthof(call->worker.unanswered))
 			news.unanswered.append((uint32) pg_strtoint32(json_excerpt(take)));
+	if (options > option_seen && !call->options[option_seen].isnull)
+	{
+		const int64 seen = number_option(call, option_seen, 0, PG_INT64_MAX - 1, 0);
+
+		if (call->options[option_take].isnull)
+			raise_null_argument("take");
+		call->is_paced = news.is_paced = true;
+		news.may_block = flag_option(call, option_may_block);
+		/* the calls after that one have taken nothing, like this one */
+		call->follows_loss = number_option(call, option_take, seen + 1, PG_INT64_MAX, 0) > seen + 1;
+		if (call->follows_loss)
+			news.unanswered.append(stored_take(seen + 1));
+	}
+	news.is_mere_wake = news.wake && options == option_take && PG_ARGISNULL(1);
 	/* the sweep that follows a goodbye would lock the rows of its reports, so finish notes it */
 	call->is_last = news.id != nullptr && news.stage == WorkerStage::stopped;
 	news.stage = Min(news.stage, WorkerStage::stopping);
@@ -142,8 +205,8 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 Reported
 apply_reports(WorkerCall *call, FunctionCallInfo fcinfo, int argno)
 {
-	const Reported reported =
-		reports_apply(fcinfo, argno, &call->lessee, call->worker.stage == WorkerStage::working, &call->out);
+	const Reported reported = reports_apply(fcinfo, argno, &call->lessee, call->worker.stage == WorkerStage::working,
+											&call->out, call->is_paced ? &call->pace.holding : nullptr);
 
 	if (reported.has_news && call->worker.stalled_at > GetCurrentTimestamp() - 5 * USECS_PER_MINUTE)
 		commit_as_if_written();
@@ -152,32 +215,53 @@ apply_reports(WorkerCall *call, FunctionCallInfo fcinfo, int argno)
 
 /* Check the arguments of a take, and apply the reports. */
 void
-begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno)
+begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 {
 	WorkerTake *take = &call->take;
 
-	take->most = count_argument(fcinfo, arg_slots, "slots", 0, max_dequeue_messages);
-	begin(call, fcinfo, options_argno, option_count);
-	if (call->worker.stage != WorkerStage::working)
-		take->most = 0;
-	call->lessee.take = (uint32) count_option(call, option_take, PG_INT32_MAX, 0);
+	take->slots = count_argument(fcinfo, arg_slots, "slots", 0, max_dequeue_messages);
+	begin(call, fcinfo, options_argno, options);
+	take->ahead = number_option(call, option_ahead, 0, max_dequeue_messages, 0);
+	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
+	take->limits.read(json_field_jsonb(call->options[option_limits]),
+					  count_option(call, option_batch_size, max_pop_messages, 1));
+	take->in_order = flag_option(call, option_in_order);
+	take->deliveries = {&call->lessee, &call->out, flag_option(call, option_inline),
+						flag_option(call, option_bare_type), flag_option(call, option_normalized)};
+	call->has_no_room =
+		take->ahead == 0 &&
+		(take->slots == 0 || take->limits.leave_out_full(&fcinfo->args[arg_queues], &fcinfo->args[arg_queues + 1]));
+	call->lessee.take = stored_take(number_option(call, option_take, 1, PG_INT64_MAX, 0));
+
 	/* a sweep would take these deliveries back */
-	if (std::ranges::count(call->worker.unanswered, call->lessee.take) > 0)
+	const bool is_given_up =
+		call->lessee.take != 0 && std::ranges::count(call->worker.unanswered, call->lessee.take) > 0;
+
+	if (is_given_up)
 		call->lessee.take = 0;
 	/* a test helper's deliveries do not outlast their transaction */
-	if (take->most > 0 && !PG_ARGISNULL(0))
+	if (take->slots + take->ahead > 0 && !PG_ARGISNULL(0))
+	{
 		call->lessee.server_run = server_run_text();
-	take->batch_size = count_option(call, option_batch_size, max_pop_messages, 1);
-	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
-	take->in_order = DatumGetBool(call->options[option_in_order].value);
-	take->deliveries = {&call->lessee, &call->out, DatumGetBool(call->options[option_inline].value),
-						DatumGetBool(call->options[option_bare_type].value),
-						DatumGetBool(call->options[option_normalized].value)};
+		call->lessee.timeline = timeline_mark();
+	}
 	call->list = queue_list_open(
-		fcinfo, DatumGetBool(call->options[option_any_kind].value) ? ListUse::worker_of_any_kind : ListUse::worker,
-		arg_queues);
+		fcinfo, flag_option(call, option_any_kind) ? ListUse::worker_of_any_kind : ListUse::worker, arg_queues);
 	take->set = call->list->set;
+	if (call->is_paced)
+	{
+		call->lessee.called_at = GetCurrentTimestamp();
+		call->may_be_ready = call->follows_loss || is_given_up;
+		call->pace.begin(call->worker, call->pooled, call->follows_loss);
+		take->is_careful = call->pace.times.careful_until > call->lessee.called_at;
+		take->deliveries.pace = 1000 * number_option(call, option_pace_ms, 0, max_pace_ms, default_pace_ms);
+		take->deliveries.heartbeat = max_heartbeat_interval;
+	}
 	take->reported = apply_reports(call, fcinfo, arg_reports);
+	if (call->is_paced)
+		call->pace.note_reports();
+	if (call->worker.stage != WorkerStage::working || call->may_be_ready || call->pace.is_alone())
+		take->slots = take->ahead = 0;
 	call->out.open("deliveries", '[');
 }
 
@@ -248,9 +332,10 @@ finish(WorkerCall *call)
 {
 	if (const WorkerNews goodbye = {&call->worker.id, call->kind, 0, WorkerStage::stopped}; call->is_last)
 		(void) roster_enter(&goodbye, &call->is_new);
-	call->out.flag("declare", is_due_to_declare(call));
+	call->out.flag("declare", is_due_to_declare(call) &&
+								  (!call->is_paced || call->worker.declared_at < GetCurrentTimestamp() - short_wait));
 	call->out.flag("pooled", call->pooled);
-	call->out.flag("needs_witness", call->pooled && call->worker.shares_sessions && call->lessee.is_watched &&
+	call->out.flag("needs_witness", call->pooled && call->lessee.is_watched && !call->worker.is_punctual &&
 										call->worker.gone_at == 0 && !call->worker.has_witness());
 	call->out.close('}');
 	if (call->list != nullptr)
@@ -262,12 +347,35 @@ finish(WorkerCall *call)
 void
 finish_take(WorkerCall *call)
 {
+	const WorkerTake *take = &call->take;
+
 	call->out.close(']');
-	call->out.flag("more", worker_take_left_more(&call->take));
+	if (call->is_paced)
+	{
+		const bool is_spent = take->deliveries.count == 0 && !call->may_be_ready && !worker_take_left_more(take);
+
+		call->out.flag("more", take->is_full || take->has_full_queue || call->has_no_room || call->pace.is_alone());
+		call->out.flag("alone", call->pace.is_alone());
+		call->out.flag("is_ready", call->may_be_ready || worker_take_left_more(take));
+		call->out.flag("drained", is_spent && call->is_last_look && take->failures.count == 0);
+		call->out.integer("again_ms", call->pace.finish(call->worker.key, *take, call->may_be_ready) / 1000);
+	}
+	else
+		call->out.flag("more", worker_take_left_more(take));
 	call->out.open("problems", '[');
 	for (const SetMember &member : call->list->set->members)
 		if (member.problem != MemberProblem::none)
 			write_problem(&call->out, &member);
+	for (const TakeFailure &failure : take->failures)
+	{
+		const ErrorData error = {.sqlerrcode = failure.sqlerrcode,
+								 .message = psprintf("could not take from queue \"%s\": %s",
+													 name_to_cstring(failure.member->queue), failure.message)};
+
+		write_member(&call->out, failure.member);
+		call->out.error(&error);
+		call->out.close('}');
+	}
 	call->out.close(']');
 	if (call->take.deliveries.log_messages > 0 && !call->worker.uses_logs)
 		roster_change(call->worker.key, [](RosterEntry *entry) { entry->uses_logs = true; });
@@ -276,7 +384,12 @@ finish_take(WorkerCall *call)
 int64
 bounded_timeout(const WorkerCall *call, int64 timeout)
 {
-	if (call->is_new || call->is_last || call->take.reported.has_news || call->worker.stage == WorkerStage::stopped)
+	if (call->is_new || call->is_last || call->worker.stage == WorkerStage::stopped || call->may_be_ready)
+		return 0;
+	if (call->is_paced)
+		timeout =
+			call->pace.bound(timeout, call->worker.stage == WorkerStage::working && !flag_option(call, option_burst));
+	if (call->is_paced ? call->pace.holding.must_answer : call->take.reported.has_news)
 		return 0;
 	/* without a roster, the worker cannot end its wait */
 	if (call->pooled || call->worker.first_call == 0 || is_due_to_declare(call))
@@ -284,6 +397,32 @@ bounded_timeout(const WorkerCall *call, int64 timeout)
 	else if (call->worker.declare_at != 0)
 		timeout = Min(timeout, Max(call->worker.declare_at - GetCurrentTimestamp(), short_wait));
 	return StatementTimeout > 0 ? Min(timeout, (int64) StatementTimeout * 1000 / 2) : timeout;
+}
+
+/* Commit, and sleep until the timeout or a wake. */
+void
+sleep_on_no_queues(ListWait wait, int64 timeout)
+{
+	wait.set = queue_set_create();
+	wait.timeout = timeout;
+	(void) list_wait(&wait);
+	MemoryContextDelete(wait.set->memory);
+}
+
+/* Begin the next transaction after a sleep. Returns false if the call must take nothing. */
+bool
+resume(WorkerCall *call, FunctionCallInfo fcinfo, Oid install_id)
+{
+	guard_take("queen.worker_wait()");
+	roster_note_transaction();
+	/* the worker has yet to declare itself to an extension that was created again, and a right may have been revoked */
+	if (own_install_id() != install_id || !may_execute(fcinfo->flinfo->fn_oid))
+		return false;
+	queue_list_check_rights(fcinfo, call->list);
+	/* the keeper may have started, and the standbys changed */
+	call->lessee.is_watched = agenda_is_served();
+	call->lessee.timeline = timeline_mark();
+	return true;
 }
 
 /* Returns the members that are ready, if the call takes nothing. */
@@ -299,34 +438,50 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 	/* what a calling procedure has written must be durable once it is committed, even if the wait then fails */
 	if (call->has_own_transaction)
 		wait.flush = &call->flush;
-	if (take->most == 0)
+	if (take->slots + take->ahead == 0 && !call->is_paced)
 		return list_wait(&wait);
+	/* a full worker must not draw the wakes that others could use */
+	if (take->slots + take->ahead == 0)
+	{
+		if (timeout > 0)
+			sleep_on_no_queues(wait, timeout);
+		return {};
+	}
+	if (const int64 rest = Min(call->pace.times.rest_until - GetCurrentTimestamp(), timeout); rest > 1000)
+	{
+		sleep_on_no_queues(wait, rest);
+		if (!resume(call, fcinfo, install_id))
+			return {};
+	}
+
+	const TimestampTz fresh_until = GetCurrentTimestamp() + prompt_take;
+
 	for (int64 vain = 0;; vain++)
 	{
-		PushActiveSnapshot(GetTransactionSnapshot());
-		worker_take(take);
-		PopActiveSnapshot();
-		wait.timeout = deadline - monotonic_now();
-		if (take->count > 0 || worker_take_left_more(take) || wait.timeout <= 0 ||
-			(timeout > short_wait && is_due_to_declare(call)))
+		if (!flag_option(call, option_look))
+		{
+			PushActiveSnapshot(GetTransactionSnapshot());
+			worker_take(take);
+			PopActiveSnapshot();
+		}
+		wait.timeout = Max(deadline - monotonic_now(), 0);
+		if (!flag_option(call, option_look) &&
+			(take->deliveries.count > 0 || take->failures.count > 0 || worker_take_left_more(take) ||
+			 wait.timeout == 0 || (timeout > short_wait && is_due_to_declare(call))))
 			return {};
-		list_wait_pace(&wait, vain);
+		list_wait_pace(&wait, vain + call->pace.times.vain_looks);
 
 		const LocalArray<const SetMember *> ready = list_wait(&wait);
 
-		if (ready.count == 0 || ready.items[0]->problem != MemberProblem::none || roster_wait_is_called_off())
+		if (ready.count == 0 || ready.items[0]->problem != MemberProblem::none)
 			return {};
 		pfree(ready.items);
-		guard_take(wait.routine);
-		roster_note_transaction();
-		/* the worker has yet to declare itself to an extension that was created again */
-		if (own_install_id() != install_id)
+		/* a handler may have blocked the worker during the sleep, which would strand the deliveries */
+		call->may_be_ready = flag_option(call, option_look) || roster_wait_is_called_off() ||
+							 (call->pace.holding.running > 0 && flag_option(call, option_may_block) &&
+							  GetCurrentTimestamp() > fresh_until);
+		if (call->may_be_ready || !resume(call, fcinfo, install_id))
 			return {};
-		/* a right may have been revoked, and the keeper started, during the sleep */
-		if (!may_execute(fcinfo->flinfo->fn_oid))
-			return {};
-		queue_list_check_rights(fcinfo, call->list);
-		call->lessee.is_watched = agenda_is_served();
 	}
 }
 
@@ -355,7 +510,7 @@ queen_worker_take(PG_FUNCTION_ARGS)
 	WorkerCall call = {};
 
 	guard_take("queen.worker_take()", "queen.worker_report() and queen.complete()");
-	begin_take(&call, fcinfo, arg_reports + 1);
+	begin_take(&call, fcinfo, arg_reports + 1, option_seen);
 	/* a test helper stops when it gets nothing */
 	if (PG_ARGISNULL(0))
 		fan_in_settle();
@@ -379,7 +534,12 @@ queen_worker_wait(PG_FUNCTION_ARGS)
 	TupleDesc type = result_row_type(fcinfo);
 
 	call.has_own_transaction = !TransactionIdIsValid(GetTopTransactionIdIfAny());
-	begin_take(&call, fcinfo, arg_timeout + 1);
+	begin_take(&call, fcinfo, arg_timeout + 1, option_count);
+	call.is_last_look = flag_option(&call, option_burst) && call.take.reported.count == 0 && call.take.slots > 0;
+	/* the jobs that need those of the burst would become ready only after it */
+	if (call.is_last_look)
+		fan_in_settle();
+	call.is_last_look &= !TransactionIdIsValid(GetTopTransactionIdIfAny());
 	/* a mere look, on another connection, does not end the worker's wait */
 	if (wanted > 0)
 		roster_wait_begin();

@@ -28,15 +28,15 @@ struct Evidence
 	LocalArray<RosterSession> sessions;
 };
 
-/* When the worker's socket broke, or its witness fell silent; 0 if neither has happened. */
+/* When the worker's socket broke, or it or its witness fell silent; 0 if neither has happened. */
 TimestampTz
 vanished_at(const RosterEntry &worker, TimestampTz now)
 {
 	if (worker.gone_at != 0 || worker.waiter != 0)
 		return 0;
-	if (worker.has_witness())
-		return worker.last_sign() <= now - patience ? worker.last_sign() : 0;
-	return worker.is_broken ? worker.broke_at : 0;
+	if (worker.is_broken && !worker.has_witness())
+		return worker.broke_at;
+	return worker.silence_counts() && worker.last_sign() <= now - patience ? worker.last_sign() : 0;
 }
 
 /* A death breaks all sockets. One that has long had no call may have been cut off unnoticed. */
@@ -56,7 +56,7 @@ has_vanished_alone(const Evidence &evidence, const RosterEntry &worker, Timestam
 	const auto is_companion = [&](const RosterEntry &other) {
 		return other.key != worker.key && other.route == worker.route && other.gone_at == 0 &&
 			   other.first_call < vanished &&
-			   (coincides(other.broke_at) || (other.has_witness() && coincides(other.last_sign())));
+			   (coincides(other.broke_at) || (other.silence_counts() && coincides(other.last_sign())));
 	};
 	const auto is_of_its_pooler = [&](const RosterSession &session) { return session.is_of_pooler_of(worker); };
 
@@ -118,7 +118,7 @@ worker_deaths_judge()
 		const TimestampTz vanished = vanished_at(worker, evidence.now);
 
 		CHECK_FOR_INTERRUPTS();
-		if (vanished == 0 && worker.gone_at == 0 && worker.has_witness())
+		if (vanished == 0 && worker.gone_at == 0 && worker.silence_counts())
 			next = Min(next, Max(worker.last_sign() + patience, soon));
 		if (vanished == 0)
 			continue;

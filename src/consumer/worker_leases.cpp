@@ -206,7 +206,7 @@ worker_leases_sweep(core::Micros began)
 	if (began < rests_until)
 	{
 		const auto is_pending = [](const RosterEntry &worker) {
-			return worker.sweep_at != 0 || (worker.gone_at == 0 && (worker.is_broken || worker.has_witness()));
+			return worker.sweep_at != 0 || (worker.gone_at == 0 && (worker.is_broken || worker.silence_counts()));
 		};
 
 		if (std::ranges::any_of(roster_read(), is_pending))

@@ -4,6 +4,7 @@
  * Raises. Commits after each look, and sleeps without a snapshot or a lock. Runs in backends, also on a standby.
  */
 #include "jobs/reader.h"
+#include "message/awaited_queues.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/clock.h"
@@ -126,6 +127,7 @@ queen_wait_job(PG_FUNCTION_ARGS)
 
 	const int64 timeout = interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, max_wait);
 
+	queue_note_awaited(watch.queue, timeout);
 	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
 	(void) wait_for_work(&calls, timeout);

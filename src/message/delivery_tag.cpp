@@ -19,10 +19,13 @@ struct StoredTag
 	uint64 worker;
 	uint32 take;
 	uint16 unreported;
-	DeliveryPhase phase;
+	uint8 phase;   /* DeliveryPhase in the low bits, and the timeline in the others */
 	uint8 returns; /* JobReturns: six bits of uncounted, then requeued and regained */
 };
 static_assert(sizeof(StoredTag) == UUID_LEN);
+
+constexpr int phase_bits = 8 - timeline_mark_bits;
+static_assert((int) DeliveryPhase::given_back < 1 << phase_bits);
 
 } // namespace
 
@@ -36,7 +39,8 @@ delivery_tag_read(Datum value, bool is_null, bool leased)
 	memcpy(&stored, DatumGetPointer(value), sizeof(stored));
 	if (!leased)
 		return {.unreported = pg_ntoh16(stored.unreported)};
-	return {pg_ntoh64(stored.worker), pg_ntoh32(stored.take), pg_ntoh16(stored.unreported), stored.phase};
+	return {pg_ntoh64(stored.worker), pg_ntoh32(stored.take), pg_ntoh16(stored.unreported),
+			(DeliveryPhase) (stored.phase % (1 << phase_bits)), (uint8) (stored.phase >> phase_bits)};
 }
 
 JobReturns
@@ -59,7 +63,8 @@ delivery_tag_store(const DeliveryTag &tag, bool leased, Datum *value, bool *is_n
 	auto *stored = (StoredTag *) palloc(sizeof(StoredTag));
 
 	*stored = {pg_hton64(tag.worker), pg_hton32(tag.take),
-			   pg_hton16((uint16) std::clamp<int32>(tag.unreported, 0, PG_INT16_MAX)), tag.phase,
+			   pg_hton16((uint16) std::clamp<int32>(tag.unreported, 0, PG_INT16_MAX)),
+			   (uint8) (tag.timeline << phase_bits | (int) tag.phase),
 			   (uint8) (Min(returns.uncounted, 63) << 2 | returns.requeued << 1 | (int) returns.regained)};
 	*value = PointerGetDatum(stored);
 }

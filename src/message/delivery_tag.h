@@ -6,7 +6,7 @@
 #ifndef QUEEN_MESSAGE_DELIVERY_TAG_H
 #define QUEEN_MESSAGE_DELIVERY_TAG_H
 
-#include "server/pg.h"
+#include "server/promotion.h"
 
 namespace queen
 {
@@ -27,7 +27,17 @@ struct DeliveryTag
 	uint32 take;	  /* the worker's number for the call that took it */
 	int32 unreported; /* deliveries in a row that have had no verdict, including an open one */
 	DeliveryPhase phase;
+	uint8 timeline; /* the timeline_mark of its delivery; 0: the lease survives any promotion */
 };
+
+/* The lease is from before a promotion that may have lost its handler's commits, so its work cannot count. */
+inline bool
+delivery_is_void(const DeliveryTag &tag)
+{
+	return tag.timeline != 0 && promotion_may_have_lost(tag.timeline);
+}
+
+inline constexpr const char *void_lease_reason = "it was running during a failover that may have lost commits";
 
 /* How a job has come back without using up attempts. It is stored with the tag, but outlasts each delivery. */
 struct JobReturns
@@ -51,6 +61,11 @@ delivery_tag_renew(DeliveryTag *tag, uint64 worker, DeliveryPhase phase)
 	/* the worker evidently has it, whatever it says of that call later */
 	tag->take = 0;
 	tag->phase = tag->phase == DeliveryPhase::given_back ? phase : Max(tag->phase, phase);
+	if (tag->phase == DeliveryPhase::once)
+		tag->timeline = 0;
+	/* the WAL that proves a switchover will not stay */
+	else if (tag->timeline != 0 && !delivery_is_void(*tag))
+		tag->timeline = timeline_mark();
 }
 
 /* Must a message have its worker to itself, after so many deliveries that ended without a verdict? */

@@ -5,6 +5,8 @@
  */
 #include "message/worker_deliveries.h"
 
+#include "limits/admission.h"
+#include "message/awaited_queues.h"
 #include "server/calls/json.h"
 
 namespace queen
@@ -13,11 +15,8 @@ namespace queen
 namespace
 {
 
-/* A heartbeat also learns of a cancellation, so even a long lease gets one this often. */
-constexpr int64 max_heartbeat_interval = 5 * USECS_PER_SEC;
-
-/* Most crashes come early, and a job of hours must not keep its worker from all others. */
-constexpr int64 alone_time = 30 * USECS_PER_SEC;
+/* An outcome that nothing waits for may wait so long for the next call. A kill repeats what has not been reported. */
+constexpr int64 outcome_patience = 50'000;
 
 /* Larger JSON might not fit into a jsonb. */
 constexpr Size max_normalized_size = 32000000;
@@ -35,24 +34,38 @@ write_json(WorkerDeliveries *deliveries, const char *key, std::string_view json)
 
 void
 worker_delivery_begin(WorkerDeliveries *deliveries, const QueueRow *queue, const void *lease, int32 attempt,
-					  int32 max_attempts, int32 crashes)
+					  int32 max_attempts, int32 crashes, bool is_urgent)
 {
+	const Lessee *lessee = deliveries->lessee;
+	const int64 slept = lessee->called_at != 0 ? Max(GetCurrentTimestamp() - lessee->called_at, 0) : 0;
 	JsonWriter *out = deliveries->out;
 
 	deliveries->count++;
 	out->open(nullptr, '{');
 	out->string("queue", queue->name);
 	out->uuid("lease", lease);
-	out->integer("lease_ms", lessee_lease_time(deliveries->lessee, queue) / 1000);
-	/* the next heartbeat must be in time to restore a lease that was cut by mistake */
-	out->integer("heartbeat_ms", Min(short_lease_time(queue) / 3, max_heartbeat_interval) / 1000);
-	if (deliveries->lessee->server_run != nullptr)
-		out->string("server_run", deliveries->lessee->server_run);
+	out->integer("lease_ms", (slept + lessee_lease_time(lessee, queue)) / 1000);
+	out->integer("heartbeat_ms", heartbeat_interval(queue) / 1000);
+	deliveries->heartbeat = Min(deliveries->heartbeat, heartbeat_interval(queue));
+	/* after the last attempt, a crash would make a dead letter of work that is done */
+	if (deliveries->pace == 0 || is_urgent || attempt >= max_attempts || limits_of(queue).count_permits() ||
+		queue_is_awaited(name_from_cstring(queue->name)))
+		deliveries->has_urgent = true;
+	/* a partition's next message may arrive meanwhile, and must wait no longer than a job would */
+	else if (queue->kind == QueueKind::work)
+		out->integer("report_ms", Max(outcome_patience, deliveries->pace) / 1000);
+	else
+		out->integer("report_ms", deliveries->pace / 1000);
+	if (lessee->server_run != nullptr)
+		out->string("server_run", lessee->server_run);
 	out->integer("attempt", attempt);
 	out->flag("is_last", attempt >= max_attempts);
 	out->flag("after_crash", crashes > 0);
 	if (delivery_runs_alone(crashes, attempt >= max_attempts))
+	{
 		out->integer("alone_ms", alone_time / 1000);
+		deliveries->has_suspect = true;
+	}
 	if (queue->options.time_limit != option_off)
 		out->integer("time_limit_ms", queue->options.time_limit / 1000);
 }

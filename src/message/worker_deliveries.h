@@ -22,13 +22,28 @@ struct Lessee
 	bool is_watched;		/* a keeper would cut its leases if it died */
 	int64 lease_time;		/* 0: as the queue says */
 	const char *server_run; /* for its deliveries, unless it is null */
+	uint8 timeline;			/* for their tags */
+	TimestampTz called_at;	/* the times in its answers count from then; 0: from the answer */
 };
+
+/* A heartbeat also learns of a cancellation, so even a long lease gets one this often. */
+inline constexpr int64 max_heartbeat_interval = 5 * USECS_PER_SEC;
+
+/* Most crashes come early, and a job of hours must not keep its worker from all others. */
+inline constexpr int64 alone_time = 30 * USECS_PER_SEC;
 
 /* How long a lease outlasts a worker that is known to be gone. */
 inline int64
 short_lease_time(const QueueRow *queue)
 {
 	return queue->kind == QueueKind::work ? queue->options.visibility_timeout : queue->options.lease_time;
+}
+
+/* The next heartbeat must be in time to restore a lease that was cut by mistake. */
+inline int64
+heartbeat_interval(const QueueRow *queue)
+{
+	return Min(short_lease_time(queue) / 3, max_heartbeat_interval);
 }
 
 inline int64
@@ -74,6 +89,8 @@ struct ReportAnswer
 	int64 queue_id;
 	int64 held_queue_id; /* these two are set for a lease that goes on */
 	int64 held_group_id;
+	int64 interval; /* of its heartbeats */
+	bool is_void;	/* the outcome was not applied: see delivery_is_void */
 };
 
 struct WorkerDeliveries
@@ -90,6 +107,10 @@ struct WorkerDeliveries
 	uint64 updated_at;	   /* 0 until a delivery needs it */
 	FunctionCallInfo rows; /* without out, jobs go there, as from queen.dequeue */
 	Size row_bytes;		   /* the content of those, or of the rows of a log */
+	int64 pace;			   /* the least time between two takes at a trickle */
+	int64 heartbeat;	   /* the shortest interval that one of them needs */
+	bool has_urgent;	   /* something waits for the outcome of one */
+	bool has_suspect;	   /* one must run alone */
 };
 
 /* The document, or a handler's array, is one value, of which the server and the driver each hold several copies. */
@@ -102,12 +123,14 @@ worker_deliveries_are_full(const WorkerDeliveries *deliveries)
 
 /* Note a new delivery, and return its tag. deliveries is null for queen.dequeue and queen.pop. */
 inline DeliveryTag
-new_delivery_tag(WorkerDeliveries *deliveries, int32 crashes, bool is_last_attempt)
+new_delivery_tag(WorkerDeliveries *deliveries, int32 crashes, int32 attempt, int32 max_attempts)
 {
 	if (deliveries == nullptr)
 		return {.unreported = crashes + 1};
-	deliveries->has_last_attempt |= is_last_attempt;
-	return {deliveries->lessee->key, deliveries->lessee->take, crashes + 1};
+	deliveries->has_last_attempt |= attempt >= max_attempts;
+	/* work that may start only once is not repeated on a mere suspicion */
+	return {deliveries->lessee->key, deliveries->lessee->take, crashes + 1, DeliveryPhase::taken,
+			max_attempts > 1 ? deliveries->lessee->timeline : (uint8) 0};
 }
 
 /* For the field before_update. first_id is the message's idempotency key. */
@@ -119,9 +142,12 @@ worker_delivery_is_before_update(WorkerDeliveries *deliveries, const core::Uuid 
 	return core::uuid7_millis(first_id) < deliveries->updated_at;
 }
 
-/* Begin a delivery's object with the fields that both kinds have. The caller adds the others, and closes it. */
+/*
+ * Begin a delivery's object with the fields that both kinds have. The caller adds the others, and closes it. is_urgent:
+ * other messages may wait for its outcome.
+ */
 void worker_delivery_begin(WorkerDeliveries *deliveries, const QueueRow *queue, const void *lease, int32 attempt,
-						   int32 max_attempts, int32 crashes);
+						   int32 max_attempts, int32 crashes, bool is_urgent);
 
 /* Add a message or headers, as JSON text. */
 void worker_delivery_json(WorkerDeliveries *deliveries, const char *key, std::string_view json);

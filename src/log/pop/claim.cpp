@@ -561,8 +561,8 @@ take_claim(Claim *claim, int64 budget)
 		cursor->lease_until = origin.lease_until;
 		cursor->attempt_offset = claim->head;
 		cursor->attempts = origin.attempt;
-		cursor->tag = new_delivery_tag(worker != nullptr ? worker : sink->handler, crashes,
-									   origin.attempt >= request->queue->options.max_deliveries);
+		cursor->tag = new_delivery_tag(worker != nullptr ? worker : sink->handler, crashes, origin.attempt,
+									   request->queue->options.max_deliveries);
 		if (!candidate->retry)
 			cursor->delivered_to = last;
 	}
@@ -581,7 +581,7 @@ take_claim(Claim *claim, int64 budget)
 	{
 		worker->has_lone_retry |= candidate->alone;
 		worker_delivery_begin(worker, request->queue, &lease, origin.attempt, request->queue->options.max_deliveries,
-							  crashes);
+							  crashes, candidate->retry || !candidate->drained);
 	}
 	if (sink->arrays != nullptr)
 		lease_arrays_put(sink->arrays, &origin);

@@ -20,8 +20,9 @@ extend_reported(HeldLease *held, const QueueRow *queue, const LeaseReport *repor
 	const TimestampTz until = GetCurrentTimestamp() + time;
 
 	delivery_tag_renew(&held->cursor.tag, worker->key, report->phase);
-	return {lease_move_end(held, queue, Max(until, held->cursor.lease_until)) ? ReportStatus::held : ReportStatus::lost,
-			time};
+	if (!lease_move_end(held, queue, Max(until, held->cursor.lease_until)))
+		return {ReportStatus::lost};
+	return {.status = ReportStatus::held, .time = time, .interval = heartbeat_interval(queue)};
 }
 
 ReportAnswer
@@ -51,6 +52,11 @@ apply(HeldLease *held, const LeaseReport *report, const Lessee *worker)
 	queue_options_add_defaults(&queue, held->group.library_defaults);
 	if (report->end == DeliveryEnd::extend)
 		return extend_reported(held, &queue, report, worker);
+	if (delivery_is_void(held->cursor.tag))
+	{
+		lease_release(held);
+		return {.status = ReportStatus::done, .is_void = true};
+	}
 	if (!is_complete && (report->end == DeliveryEnd::retry || report->end == DeliveryEnd::fail ||
 						 (report->end == DeliveryEnd::interrupt && queue.options.max_deliveries == 1 &&
 						  held->cursor.tag.phase != DeliveryPhase::unstarted)))
@@ -69,7 +75,7 @@ lease_report(HeldLease *held, const LeaseReport *report, const Lessee *worker)
 	ReportAnswer answer = {ReportStatus::lost};
 	LeaseState state = lease_try(held, report->lease, DT_NOBEGIN);
 
-	if (state == LeaseState::held)
+	if (state == LeaseState::held && !delivery_is_void(held->cursor.tag))
 	{
 		const int64 last = report->offset >= 0 ? report->offset : held->cursor.batch_end;
 		const int64 up_to = report->end == DeliveryEnd::complete ? last : report->offset - 1;

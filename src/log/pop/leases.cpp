@@ -294,6 +294,8 @@ lease_open(HeldLease *held, const pg_uuid_t *lease)
 		raise_lost(lease, held->lost);
 	if (state == LeaseState::lost)
 		raise_unknown(lease);
+	if (state == LeaseState::held && delivery_is_void(held->cursor.tag))
+		raise_lost(lease, "It is from before a failover that may have lost commits.");
 	return state;
 }
 

@@ -8,15 +8,19 @@
 namespace queen
 {
 
+bool
+commits_await_standby()
+{
+	return synchronous_commit > SYNCHRONOUS_COMMIT_LOCAL_FLUSH &&
+		   GetConfigOption("synchronous_standby_names", false, false)[0] != '\0';
+}
+
 void
 SharedFlush::commit()
 {
-	const int level = synchronous_commit;
 	/* only a commit itself can wait for a standby */
-	const bool needs_standby =
-		level > SYNCHRONOUS_COMMIT_LOCAL_FLUSH && GetConfigOption("synchronous_standby_names", false, false)[0] != '\0';
-
-	if (level == SYNCHRONOUS_COMMIT_OFF || needs_standby || !TransactionIdIsValid(GetTopTransactionIdIfAny()))
+	if (synchronous_commit == SYNCHRONOUS_COMMIT_OFF || !TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
+		commits_await_standby())
 		return SPI_commit();
 	(void) set_config_option("synchronous_commit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 	SPI_commit();

@@ -23,6 +23,9 @@ struct SharedFlush
 	void settle() const;
 };
 
+/* Does this session's commit wait for a synchronous standby? */
+bool commits_await_standby();
+
 /* Before a client learns of what others have committed: their flush may be put off, too. */
 void flush_commits_of_others();
 

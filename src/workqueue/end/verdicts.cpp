@@ -48,7 +48,7 @@ warn_of_lost_result(const QueueRow *queue, Datum result)
 			 errhint("Set the queue's option keep_finished.")));
 }
 
-/* The time in a worker's buffer is no part of the run. */
+/* The time that a job or its outcome has waited in a worker is no part of the run. */
 void
 note_start(MessageRow *row, const JobVerdict *verdict)
 {
@@ -58,13 +58,12 @@ note_start(MessageRow *row, const JobVerdict *verdict)
 									Min(GetCurrentTimestamp() - verdict->ran, row->visible_at)));
 }
 
+/* The reader has found the job. */
 bool
 complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *completed)
 {
 	MessageTable *messages = &reader->messages;
 
-	if (!receipt_find(reader, verdict->message_id, verdict->receipt))
-		return false;
 	if (!message_delete_unless_locked(messages, &reader->row, reader->snapshot, reader->queue.queue_id))
 	{
 		/* another transaction, such as a heartbeat, has locked or changed it: wait, and check again */
@@ -211,29 +210,60 @@ extend(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker)
 	delivery_tag_renew(&tag, worker->key, verdict->phase);
 	if (verdict->progress != nullptr)
 		progress_set(&reader->row, verdict->progress);
-	return {delivery_move_end(reader, Max(until, reader->row.visible_at), tag) ? ReportStatus::held
-																			   : ReportStatus::lost,
-			time};
+	if (!delivery_move_end(reader, Max(until, reader->row.visible_at), tag))
+		return {ReportStatus::lost};
+	return {.status = ReportStatus::held, .time = time, .interval = heartbeat_interval(&reader->queue)};
+}
+
+/* A void lease is still extended, so that its job does not run beside itself. But no outcome counts. */
+bool
+is_void(const ReceiptReader *reader, const JobVerdict *verdict)
+{
+	return verdict->end != DeliveryEnd::extend && verdict->phase != DeliveryPhase::once &&
+		   delivery_is_void(reader->row.tag);
+}
+
+ReportAnswer
+undo_void(ReceiptReader *reader, const JobVerdict *verdict)
+{
+	const JobVerdict requeue = {.message_id = verdict->message_id,
+								.receipt = verdict->receipt,
+								.end = DeliveryEnd::requeue,
+								.keeps_place = true};
+	ReportAnswer answer = delivery_give_back(reader, &requeue);
+
+	answer.is_void = true;
+	return answer;
 }
 
 ReportAnswer
 apply(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker, CompletedJobs *completed)
 {
-	/* its dependents must not go on as if it had no result */
-	if (verdict->end == DeliveryEnd::complete && verdict->lost_result != nullptr &&
-		receipt_find(reader, verdict->message_id, verdict->receipt) && (reader->row.flow & flow_is_needed) != 0)
+	if (verdict->end == DeliveryEnd::complete && !receipt_find(reader, verdict->message_id, verdict->receipt))
+		return {ReportStatus::lost};
+	if (verdict->end == DeliveryEnd::complete && !is_void(reader, verdict))
 	{
-		const JobVerdict failure = {verdict->message_id, verdict->receipt, DeliveryEnd::fail,
-									CStringGetTextDatum(psprintf("its result was refused: %s", verdict->lost_result))};
+		/* its dependents must not go on as if it had no result */
+		if (verdict->lost_result != nullptr && (reader->row.flow & flow_is_needed) != 0)
+		{
+			const JobVerdict failure = {
+				verdict->message_id, verdict->receipt, DeliveryEnd::fail,
+				CStringGetTextDatum(psprintf("its result was refused: %s", verdict->lost_result))};
 
-		return apply(reader, &failure, worker, completed);
+			return apply(reader, &failure, worker, completed);
+		}
+		if (complete(reader, verdict, completed))
+			return {ReportStatus::done};
 	}
-	if (verdict->end == DeliveryEnd::complete && complete(reader, verdict, completed))
-		return {ReportStatus::done};
-	if (verdict->end == DeliveryEnd::complete || !receipt_lock(reader, verdict->message_id, verdict->receipt))
-		return {reader->met_lock ? ReportStatus::locked : ReportStatus::lost};
-	note_start(&reader->row, verdict);
-	return verdict->end == DeliveryEnd::extend ? extend(reader, verdict, worker) : delivery_give_back(reader, verdict);
+	else if (receipt_lock(reader, verdict->message_id, verdict->receipt))
+	{
+		if (is_void(reader, verdict))
+			return undo_void(reader, verdict);
+		note_start(&reader->row, verdict);
+		return verdict->end == DeliveryEnd::extend ? extend(reader, verdict, worker)
+												   : delivery_give_back(reader, verdict);
+	}
+	return {reader->met_lock ? ReportStatus::locked : ReportStatus::lost};
 }
 
 int

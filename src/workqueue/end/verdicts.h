@@ -42,7 +42,7 @@ struct JobVerdict
 	const char *awaited_step = nullptr;			  /* of a postponement, whose delay is the timeout */
 	bool wakes_on_any = false;					  /* step that is written, not only that one */
 	bool keeps_place = false;					  /* the requeue is the server's, so the job cannot abuse it */
-	int64 ran = -1;								  /* how long ago its handler began, if that was well after the take */
+	int64 ran = -1;								  /* for how long its handler has run; -1: since the take */
 	const char *progress = nullptr;				  /* of an extension: see progress.h */
 	ReportAnswer answer = {};					  /* set by deliveries_end */
 	int64 job_queue_id = 0;						  /* the same, if it was accepted */

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "message/awaited_queues.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/clock.h"
@@ -222,6 +223,7 @@ queen_wait_results(PG_FUNCTION_ARGS)
 	if (StatementTimeout > 0)
 		timeout = Min(timeout, (int64) StatementTimeout * 1000 / 2);
 	read_awaited(&wait, fcinfo, queue);
+	queue_note_awaited(queue, timeout);
 	wait.per_row = AllocSetContextCreate(CurrentMemoryContext, "queen results", ALLOCSET_DEFAULT_SIZES);
 	wait.out.begin('[');
 	if (look_at_results(&wait, true) || (timeout > 0 && wait_for_results(&wait, timeout)))

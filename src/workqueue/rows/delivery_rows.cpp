@@ -90,7 +90,7 @@ put_worker_delivery(WorkerDeliveries *worker, const QueueRow *queue, const Messa
 	JsonWriter *out = worker->out;
 
 	worker_delivery_begin(worker, queue, DatumGetPointer(row->values[message_col_receipt]), row->attempts, max_attempts,
-						  row->tag.unreported - 1);
+						  row->tag.unreported - 1, row->flow != 0 || !row->nulls[message_col_dedup_hash]);
 	out->uuid("id", &id);
 	out->string("priority", priority_text(row->priority));
 	out->flag("has_steps", (row->flow & flow_has_steps) != 0);

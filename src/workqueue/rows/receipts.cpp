@@ -98,10 +98,13 @@ find_queue(ReceiptReader *reader)
 void
 raise_receipt_lost(const pg_uuid_t *message_id)
 {
-	ereport(ERROR, (errcode(errcode_lease_lost), errmsg("the receipt of job %s is not valid", uuid_text(message_id)),
-					errdetail("The job has been delivered again or has ended, or the receipt has been used."),
-					errhint("Roll back the work on the job. For longer work, use a longer visibility_timeout, or call "
-							"queen.change_visibility() in time.")));
+	ereport(
+		ERROR,
+		(errcode(errcode_lease_lost), errmsg("the receipt of job %s is not valid", uuid_text(message_id)),
+		 errdetail(
+			 "The job has been delivered again or has ended, the receipt has been used, or a failover has ended its lease."),
+		 errhint("Roll back the work on the job. For longer work, use a longer visibility_timeout, or call "
+				 "queen.change_visibility() in time.")));
 	pg_unreachable();
 }
 
@@ -144,7 +147,8 @@ receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t
 		return false;
 	message_row_read(reader->scan.slot, &reader->row);
 	return message_has_receipt(&reader->row) &&
-		   memcmp(DatumGetUUIDP(reader->row.values[message_col_receipt]), receipt, UUID_LEN) == 0 && find_queue(reader);
+		   memcmp(DatumGetUUIDP(reader->row.values[message_col_receipt]), receipt, UUID_LEN) == 0 &&
+		   (reader->for_worker || !delivery_is_void(reader->row.tag)) && find_queue(reader);
 }
 
 bool

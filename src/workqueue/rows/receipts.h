@@ -30,7 +30,7 @@ struct ReceiptReader
 	Snapshot snapshot;
 	IndexScan scan;
 	const pg_uuid_t *tenant;
-	bool for_worker; /* it waits for no row */
+	bool for_worker; /* it waits for no row, and finds void leases too */
 	bool met_lock;	 /* that is why the last receipt_lock has failed */
 	bool has_queue;
 	QueueRow queue; /* the message's queue, cached for the next lookup */

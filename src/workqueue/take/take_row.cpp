@@ -104,11 +104,18 @@ undo_delivery(Take *take, MessageRow before)
 	return RowOutcome::gone;
 }
 
-/* The row of a job whose lease has ended, without that delivery if its worker had promised not to start it. */
+/* Of a job whose lease has ended. Its worker may have promised not to start it, or could not have completed it. */
+bool
+was_no_attempt(const MessageRow &row)
+{
+	return row.tag.phase == DeliveryPhase::unstarted || delivery_is_void(row.tag);
+}
+
+/* The row without such a delivery. */
 MessageRow
 without_unstarted(MessageRow row)
 {
-	if (row.tag.phase == DeliveryPhase::unstarted)
+	if (was_no_attempt(row))
 	{
 		message_uncount_attempt(&row);
 		row.tag = {.unreported = row.tag.unreported - 1};
@@ -214,7 +221,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return RowOutcome::refused;
 
 	record_timeout(&row);
-	row.tag = new_delivery_tag(take->worker, row.tag.unreported, deliveries + 1 >= limit);
+	row.tag = new_delivery_tag(take->worker, row.tag.unreported, deliveries + 1, limit);
 	receipt_mint(&receipt);
 	row.in_flight = true;
 	row.attempts = deliveries + 1;
@@ -231,7 +238,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	admission_end(&take->admission, written, written ? row.visible_at : 0);
 	if (!written)
 		return RowOutcome::gone;
-	if (before.tag.phase != DeliveryPhase::unstarted)
+	if (!was_no_attempt(before))
 		job_count_unreported(take->queue, &before, deliveries);
 	/* the last attempt has no retry delay, since only a burial follows */
 	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,
@@ -278,8 +285,7 @@ line_up(Take *take, TupleTableSlot *slot)
 	record_timeout(&row);
 	choose_place_in_line(take, &row);
 	row.in_flight = false;
-	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) &&
-		before.tag.phase != DeliveryPhase::unstarted)
+	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) && !was_no_attempt(before))
 		job_count_unreported(take->queue, &before, before.attempts);
 	return RowOutcome::gone;
 }
