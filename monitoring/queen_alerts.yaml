@@ -84,6 +84,13 @@ groups:
           summary: "Some jobs of queue {{ $labels.queue }} have failed five times or more"
           description: "queen status names one, with its error."
 
+      - alert: QueenJobsKeepRestarting
+        expr: max without (code) (queen:problems{code="restarted_jobs"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Deployments keep restarting a job of queue {{ $labels.queue }}"
+          description: "queen status names it. Raise the workers' stop timeout, or divide the job into steps."
+
       # Without the server's word: three quarters of the time, because nothing counts as blocked during a retry.
       - alert: QueenPartitionIsBlocked
         expr: |

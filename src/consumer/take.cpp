@@ -125,8 +125,14 @@ take_from(Laps *laps, SetMember *member, int64 share)
 	const WorkerDeliveries before = take->deliveries;
 	StringInfo text = &before.out->text;
 	const int length = text->len;
+	const bool is_own_transaction = !IsTransactionBlock();
 	bool has_more = false;
-	ErrorData *error = try_in_subtransaction([&] { has_more = take_share(take, member, share); });
+	ErrorData *error = try_in_subtransaction([&] {
+		has_more = take_share(take, member, share);
+		/* users' triggers on our tables are deferred */
+		if (is_own_transaction)
+			AfterTriggerSetState(makeNode(ConstraintsSetStmt));
+	});
 
 	if (error == nullptr)
 		return has_more;

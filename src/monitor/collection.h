@@ -113,22 +113,26 @@ struct Tally
 /* So many failed attempts of one message are no accident. */
 inline constexpr int32 many_failures = 5;
 
+/* A job that so many stops have interrupted in a row probably takes longer than the time between deployments. */
+inline constexpr int32 many_interruptions = 3;
+
 /* Jobs may well postpone themselves for a while, to wait for something. */
 inline constexpr int64 long_postponed = 10 * USECS_PER_MINUTE;
 
 struct JobTrouble
 {
 	Tally jobs;
-	int64 worst; /* the failures, or the running time, of the example */
+	int64 worst; /* the failures, the interruptions or the running time of the example */
 	core::Uuid example;
 };
 
 struct JobTroubles
 {
-	JobTrouble failing; /* by the time of their enqueue */
-	JobTrouble overdue; /* by that of their start */
-	JobTrouble put_off; /* by that of their enqueue */
-	bool holds_up_flow; /* an overdue one is needed by others */
+	JobTrouble failing;	  /* by the time of their enqueue */
+	JobTrouble overdue;	  /* by that of their start */
+	JobTrouble put_off;	  /* by that of their enqueue */
+	JobTrouble restarted; /* the same */
+	bool holds_up_flow;	  /* an overdue one is needed by others */
 };
 
 /* A partition that waits for a retry. */

@@ -79,6 +79,18 @@ note_postponed(JobTroubles *troubles, TupleTableSlot *slot, TimestampTz now)
 			{{1, enqueued_at, enqueued_at}, now - enqueued_at, uuid_from_datum(slot_datum(slot, message_col_id))});
 }
 
+void
+note_restarted(JobTroubles *troubles, TupleTableSlot *slot)
+{
+	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
+	MessageRow row;
+
+	message_row_read(slot, &row);
+	if (const int32 count = interruptions_of(&row); count >= many_interruptions)
+		add_trouble(&troubles->restarted,
+					{{1, enqueued_at, enqueued_at}, count, uuid_from_datum(row.values[message_col_id])});
+}
+
 } // namespace
 
 bool
@@ -96,7 +108,13 @@ void
 job_troubles_note(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, TimestampTz now)
 {
 	static constinit MemoryContext per_job = nullptr;
+	bool has_no_tag;
+	const Datum tag = slot_getattr(slot, message_col_delivery_tag + 1, &has_no_tag);
 
+	if (per_job == nullptr)
+		per_job = AllocSetContextCreate(TopMemoryContext, "queen running job", ALLOCSET_SMALL_SIZES);
+	if (delivery_tag_returns(tag, has_no_tag).uncounted >= many_interruptions)
+		with_row_context(per_job, [&] { note_restarted(troubles, slot); });
 	if (slot_attisnull(slot, message_col_delivered_at + 1))
 		return note_postponed(troubles, slot, now);
 
@@ -113,8 +131,6 @@ job_troubles_note(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, T
 		return;
 	if (old_at > now)
 		return agenda_foresee(Chore::statistics, old_at);
-	if (per_job == nullptr)
-		per_job = AllocSetContextCreate(TopMemoryContext, "queen running job", ALLOCSET_SMALL_SIZES);
 	with_row_context(per_job, [&] { note_running(troubles, queue_id, slot, now); });
 }
 
@@ -124,6 +140,7 @@ job_troubles_add(JobTroubles *troubles, const JobTroubles &more)
 	add_trouble(&troubles->failing, more.failing);
 	add_trouble(&troubles->overdue, more.overdue);
 	add_trouble(&troubles->put_off, more.put_off);
+	add_trouble(&troubles->restarted, more.restarted);
 	troubles->holds_up_flow |= more.holds_up_flow;
 }
 

@@ -235,6 +235,8 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 				? Severity::warning
 				: Severity::notice,
 			Rule::long_running, troubles.overdue.jobs);
+	if (troubles.restarted.jobs.count > 0)
+		add(Severity::warning, Rule::restarted_jobs, troubles.restarted.jobs);
 	if (troubles.put_off.jobs.count > 0 && !types_have(search, queue, "postponed_jobs"))
 		add(Severity::warning, Rule::postponed_jobs, troubles.put_off.jobs);
 	if ((troubles.failing.jobs.count == 0 && !has_unnoticed_retries(queue)) ||

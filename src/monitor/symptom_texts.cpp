@@ -118,7 +118,7 @@ with_example(Problem problem, const Case &it, const JobTrouble &trouble, const c
 			message_row_read(finder.messages.slot, &row);
 			if (const Name name = type_of_row(&row); name.data != nullptr)
 				type = psprintf(" of type %s", json_string(name_to_cstring(name)));
-			if (it.symptom.rule != Rule::long_running)
+			if (it.symptom.rule != Rule::long_running && it.symptom.rule != Rule::restarted_jobs)
 				error = visible_error(&it.queue.tenant, it.queue.name,
 									  slot_cstring(finder.messages.slot, message_col_last_error));
 		}
@@ -236,6 +236,14 @@ put_into_words(const ProblemSearch *search, const Case &it)
 										"", hint_for_retrying(it.queue.name)),
 								it, it.queue.troubles.failing,
 								psprintf("has failed %s", counted(it.queue.troubles.failing.worst, "time")));
+		case Rule::restarted_jobs:
+			return with_example(
+				problem(
+					psprintf("has %s that %s restarted", messages, symptom.count == 1 ? "keeps being" : "keep being"),
+					" Each time, it starts from the beginning.",
+					"Raise the worker's stop timeout, make it quiet before a deployment, or divide the job into steps."),
+				it, it.queue.troubles.restarted,
+				psprintf("was interrupted by %s of its worker", counted(it.queue.troubles.restarted.worst, "stop")));
 		case Rule::long_running:
 			if (is_group)
 				return problem(

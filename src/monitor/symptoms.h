@@ -25,6 +25,7 @@ enum class Rule : uint8
 	blocked_partitions,
 	lapsed_messages,
 	jobs_keep_failing,
+	restarted_jobs,
 	long_running,
 	postponed_jobs,
 	retrying_jobs,
@@ -36,11 +37,16 @@ enum class Rule : uint8
 	many_dead_letters,
 };
 
-inline constexpr const char *rule_codes[] = {
-	"no_consumer",		"stalled",			"old_backlog",		   "at_limit",		   "unused_group",
-	"paused",			"open_transaction", "blocked_partitions",  "lapsed_messages",  "jobs_keep_failing",
-	"long_running",		"postponed_jobs",	"retrying_jobs",	   "late_timers",	   "failing_timers",
-	"new_dead_letters", "expired_jobs",		"unseen_dead_letters", "many_dead_letters"};
+inline constexpr const char *rule_codes[] = {"no_consumer",			"stalled",
+											 "old_backlog",			"at_limit",
+											 "unused_group",		"paused",
+											 "open_transaction",	"blocked_partitions",
+											 "lapsed_messages",		"jobs_keep_failing",
+											 "restarted_jobs",		"long_running",
+											 "postponed_jobs",		"retrying_jobs",
+											 "late_timers",			"failing_timers",
+											 "new_dead_letters",	"expired_jobs",
+											 "unseen_dead_letters", "many_dead_letters"};
 static_assert(lengthof(rule_codes) == (int) Rule::many_dead_letters + 1);
 
 struct Symptom

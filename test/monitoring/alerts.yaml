@@ -578,6 +578,7 @@ tests:
       - {series: 'queen_problem_open{queue="a", code="many_dead_letters", severity="warning"}', values: '1x20 0x20'}
       - {series: 'queen_problem_open{queue="b", code="paused", severity="warning"}', values: '1x20 0x20'}
       - {series: 'queen_problem_open{queue="e", code="postponed_jobs", severity="warning"}', values: '1x20 0x20'}
+      - {series: 'queen_problem_open{queue="f", code="restarted_jobs", severity="warning"}', values: '1x20 0x20'}
       - {series: 'queen_problem_open{queue="c", code="paused", severity="notice"}', values: '1x40'}
       - {series: 'queen_problem_open{queue="d", consumer_group="billing", code="unread_deleted", severity="warning"}', values: '1x20 0x20'}
     promql_expr_test:
@@ -586,6 +587,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="QueenDeadLettersPileUp"}', value: 1}
           - {labels: '{alertname="QueenJobsKeepWaiting"}', value: 1}
+          - {labels: '{alertname="QueenJobsKeepRestarting"}', value: 1}
           - {labels: '{alertname="QueenPausedWorkPilesUp"}', value: 1}
           - {labels: '{alertname="QueenUnreadEventsWereDeleted"}', value: 1}
       - {expr: *firing, eval_time: 24m, exp_samples: []}

@@ -87,12 +87,7 @@ sub peer_calls
 stop_clock('wall');
 
 my ($dead, $blocked, $unwitnessed, $deserted) = map { holder($pooled) } 1 .. 4;
-ok(!report($dead->{id}, [], $pooled)->{needs_witness}, 'a worker whose pooler may be in session mode needs no witness');
-report($deserted->{id}, [], { backend_pid => 2 });
-ok(report($dead->{id}, [], { backend_pid => 2 })->{needs_witness}, 'one whose connections share a session does');
-my $young = new_worker();
-ok(report($young, [], { %$pooled, state => 'stopping' })->{needs_witness}, 'and so does a new one behind that pooler, at its first call');
-report($young, [], { state => 'stopped' });
+ok(report($dead->{id}, [], $pooled)->{needs_witness}, 'a pooled worker needs a witness, in any mode of its pooler');
 witness($_) foreach $dead, $blocked, $deserted;
 ok(!report($dead->{id}, [], $pooled)->{needs_witness}, 'until it has one');
 pass_time(10);
@@ -132,6 +127,15 @@ sub fall_silent
 is(fall_silent(sub { }, holder($pooled)), '11', 'a worker that falls silent alone is gone while a peer goes on');
 is(fall_silent(sub { }, map { holder($pooled) } 1, 2), '66 66', 'two may have another pooler at the same address');
 
+my @looping = map { holder($pooled) } 1, 2;
+my $loop = sub {
+	my ($worker, $may_block) = @_;
+
+	return call_wait($worker->{id}, undef, 0, [ on('extend', @{ $worker->{held} }) ], { %$pooled, take => 1, seen => 0, wake => \1, may_block => $may_block });
+};
+is(fall_silent(sub { ok(!$loop->($looping[0], \0)->{needs_witness}, 'a worker that no handler can block needs no witness'); $loop->($looping[1], \1) }) . judged(@looping),
+	'11 66', 'since its own silence counts');
+
 is(fall_silent(sub { peer_calls($peer, 1.5); close_pool() }, holder($pooled)), '11', 'sessions that have served others since may end');
 
 my $paused = holder($pooled);
@@ -168,6 +172,12 @@ pass_time(5);
 is(judged($direct), '66', 'a worker that closes one of its connections is alive');
 $sockets[1]->quit;
 ok(wait_until(sub { hours($direct) eq '11' }, 'the cut'), 'until the other ends too');
+
+my $reset = holder();
+my $kept = session($reset, 'pg_backend_pid()');
+$kept->query_safe('DISCARD ALL');
+ok(wait_until(sub { hours($reset) eq '11' }, 'the cut'), 'a pooler that passes for direct shows a death by resetting the session');
+$kept->quit;
 
 @pair = map { holder() } 1, 2;
 break_off(map { session($_, 'pg_backend_pid()', 'tcp') } @pair);

@@ -47,6 +47,23 @@ advance_clock(86400);
 restart('immediate');
 is(problems('mail'), 'warning jobs_keep_failing', 'neither a day nor a crash ends it');
 
+# ---- a job that each deployment restarts
+
+my $deployed = new_worker();
+my $restarts = sub { report($deployed, [ on('interrupt', take($deployed, 'bills', 1)) ]) for 1 .. $_[0] };
+
+sql(q{SELECT queen.enqueue('bills', '1', type => 'Yearly')});
+$restarts->(2);
+unlike(problems('bills'), qr/restarted/, 'two stops may meet any job');
+$restarts->(1);
+
+my ($bill) = take($deployed, 'bills', 1);
+
+like(problems('bills', 'severity, code, detail'), qr/warning restarted_jobs Job \S+ of type "Yearly" was interrupted by 3 stops/, 'the third is a problem');
+sql("SELECT queen.save_step('$bill->{id}', '$bill->{lease}', 'january', '1')");
+unlike(problems('bills'), qr/restarted/, 'until the job gets somewhere');
+sql(q{SELECT queen.drop_queue('bills')});
+
 # ---- dead letters
 
 sql(q{SELECT queen.run_job('mail', message_id) FROM queen.list_jobs('mail', 'retrying'); SELECT queen.fail(message_id, receipt, 'gone') FROM queen.dequeue('mail')});

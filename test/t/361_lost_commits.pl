@@ -139,13 +139,18 @@ is(report($job, 'complete'), 'retrying 22004', 'an account that cannot be read f
 sql('CREATE ROLE stranger; GRANT USAGE ON SCHEMA queen TO stranger');
 like(($node->psql('postgres', "SET ROLE stranger; SELECT ${\checked($job)}"))[2], qr/permission denied/, 'a role that cannot use a lease cannot check it');
 
-# ---- a failover ----
+# ---- a failover to a standby that was synchronous at the deliveries, so that their leases survive ----
+
+sub name_standbys { sql("ALTER SYSTEM SET synchronous_standby_names = '$_[0]'"); $primary->restart; }
+
+name_standbys('*');
 
 my %kept = deliveries('kept');
 my %lost = deliveries('lost');
 my $plain = new_job('plain');
 commit(%kept);
 $primary->wait_for_catchup($standby, 'replay', $primary->lsn('flush'));
+name_standbys('');
 $standby->stop;
 commit(%lost);
 $primary->stop('immediate');

@@ -53,6 +53,8 @@ constexpr Remedy remedies[] = {
 	{"postponed_jobs", "Jobs", "/messages", "&state=scheduled", "See what the jobs wait for."},
 	{"needs_dead_job", "Jobs", "/messages", "&state=waiting", "Retry the dead job, or cancel the one that waits."},
 	{"jobs_keep_failing", "Jobs", "/messages", "&state=failed", "Fix the cause, then run the jobs."},
+	{"restarted_jobs", "Workers", "/queue", "#workers",
+	 "Give the workers longer to stop, or divide the job into steps."},
 	{"long_running", "Workers", "/queue", "#workers",
 	 "If it hangs, cancel it or restart its worker. A job that reports its progress is not taken for one that hangs."},
 	{"slow_jobs", "History", "/types", "", "Look for a deployment, or a slow query or service."},

@@ -310,6 +310,12 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 
 	const bool was_attempt = said != DeliveryEnd::requeue && said != DeliveryEnd::postpone;
 
+	/* a stop uses no attempt, so nothing else would show a job that each deployment restarts */
+	if (said != DeliveryEnd::requeue)
+		(void) interruptions_forget(&row);
+	else if (verdict->end == DeliveryEnd::interrupt && !verdict->keeps_place &&
+			 row.tag.phase != DeliveryPhase::unstarted)
+		interruptions_add(&row);
 	if (!was_attempt)
 		message_uncount_attempt(&row);
 	else

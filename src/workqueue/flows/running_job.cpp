@@ -13,6 +13,7 @@
 #include "workqueue/end/ending.h"
 #include "workqueue/end/verdicts.h"
 #include "workqueue/steps/step_names.h"
+#include "workqueue/rows/progress.h"
 
 namespace queen
 {
@@ -86,7 +87,10 @@ running_job_go_on(RunningJob *running, bool resets_attempts)
 	MessageRow row = reader->row;
 
 	row.flow |= flow_has_steps;
-	if ((resets_attempts && excuse_earlier_attempts(&row)) || row.flow != reader->row.flow)
+
+	const bool was_interrupted = interruptions_forget(&row);
+
+	if ((resets_attempts && excuse_earlier_attempts(&row)) || was_interrupted || row.flow != reader->row.flow)
 		return message_update(&reader->messages, &reader->row, &row, reader->queue.queue_id, false);
 	/* scans pass the locked row if its lease ends before our commit; message_leave would wake a consumer for each step */
 	scan_mark_note_inserted(&mark, message_key(&row), 0, 0);

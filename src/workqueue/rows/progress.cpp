@@ -5,6 +5,8 @@
  */
 #include "workqueue/rows/progress.h"
 
+#include <algorithm>
+
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 
@@ -15,6 +17,7 @@ namespace
 {
 
 constexpr const char *progress_header = "queen_progress";
+constexpr const char *interruptions_header = "queen_interruptions";
 constexpr int max_progress_characters = 200;
 constexpr double max_progress_number = 1e18;
 constexpr int64 unix_epoch = (int64) (UNIX_EPOCH_JDATE - POSTGRES_EPOCH_JDATE) * USECS_PER_DAY;
@@ -87,6 +90,32 @@ progress_reported_at(const MessageRow *row)
 	/* a sender may have set the header, too */
 	return at < 0 || at * 1000 > (double) (GetCurrentTimestamp() - unix_epoch) ? DT_NOBEGIN
 																			   : (int64) at * 1000 + unix_epoch;
+}
+
+int32
+interruptions_of(const MessageRow *row)
+{
+	/* each one is an uncounted delivery, so most jobs need no look at their headers */
+	if (row->returns.uncounted == 0)
+		return 0;
+	return (int32) std::clamp(progress_number(jsonb_member(headers_of_row(row), interruptions_header)), 0.0, 1e9);
+}
+
+void
+interruptions_add(MessageRow *row)
+{
+	row->values[message_col_headers] = JsonbPGetDatum(
+		jsonb_with(headers_of_row(row), interruptions_header, psprintf("%d", interruptions_of(row) + 1)));
+	row->nulls[message_col_headers] = false;
+}
+
+bool
+interruptions_forget(MessageRow *row)
+{
+	if (interruptions_of(row) == 0)
+		return false;
+	row->values[message_col_headers] = JsonbPGetDatum(jsonb_without(headers_of_row(row), interruptions_header));
+	return true;
 }
 
 } // namespace queen

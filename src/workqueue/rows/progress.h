@@ -1,5 +1,5 @@
 /*
- * progress.h: how far a running job is, in its header queen_progress. Raises.
+ * progress.h: how far a running job is, in its headers queen_progress and queen_interruptions. Raises.
  *
  * A heartbeat rewrites the job's row anyway, and whatever shows, moves or erases a job does so with its headers.
  */
@@ -18,6 +18,13 @@ void progress_set(MessageRow *row, const char *progress);
 
 /* When it was reported, or DT_NOBEGIN. */
 TimestampTz progress_reported_at(const MessageRow *row);
+
+/* The header queen_interruptions counts how often in a row a job was stopped before it got anywhere. */
+int32 interruptions_of(const MessageRow *row);
+void interruptions_add(MessageRow *row);
+
+/* Returns whether the row has changed. */
+bool interruptions_forget(MessageRow *row);
 
 } // namespace queen
 
