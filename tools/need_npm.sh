@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# need_npm.sh: installs into build/npm what the Node library and the examples need of npm, and compiles the library in
+# need_npm.sh: installs into build/npm what the Node library, the examples and ESLint need of npm, and compiles the library in
 # build/node. Scripts in the checkout then find pg-queen by themselves; for all else, NODE_PATH=build/npm/node_modules.
 # Prisma and three other ORMs are left out before Node 20.19. Exits with 3 if npm cannot get the packages.
 . "$(dirname "$0")/env.sh"
