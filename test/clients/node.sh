@@ -81,6 +81,9 @@ run_tests() {
 		run_pinned newest "${all[@]}"
 	else
 		say "ok node, newest # SKIP not available: micromamba"
+		# unlike the newest ORMs, these run on any Node
+		"$TOP/tools/need_pinned.sh" npm-newest
+		mkdir ../node_modules && ln -s "$TOP"/build/npm-newest/node_modules/{esbuild,@opentelemetry} ../node_modules
 		run_files node "${all[@]}"
 	fi
 	[ -n "${TESTS:-}" ] || (cd "$TOP" && test/docs/examples.py --suite node) || failed=1
