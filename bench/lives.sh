@@ -9,7 +9,6 @@
 #   PARTS=regex            handlers: only these of cost, latency, idle and memory; flows: of children, steps, size, snapshot and latency;
 #                          steps: of cost and calls; results: of backlog, chord and get
 #   PGMQ=dir               pgmq's sources. Without them, pgmq is left out
-#   RELEASE=COMMIT         the queen to compare with; by default 1.2 (steps: 1.3), which the bars refer to. See use_release in common.sh
 #   PEERS=dir              a directory whose node_modules take precedence over tools/pinned/npm-bench
 #   NODE, PYTHON, RUBY     the interpreters. Node must be 22.18 or later; Python needs psycopg, Celery and redis. By default,
 #                          these two come from conda-forge if there is micromamba
@@ -49,35 +48,16 @@ use_node() {
 celery_version() { "$python" -Ic 'import celery; print("Celery", celery.__version__)'; }
 redis_version() { redis-cli --version | sed 's/redis-cli/Redis/'; }
 
-# use_old_queen VERSION
-use_old_queen() {
-	use_release "${RELEASE:-$(awk -v version="$1" '$1 == version { print $2 }' "$top/sql/released/COMMITS")}"
-	RELEASE_NAME="queen $(control_version "$RELEASE_TREE/queen.control")"
-}
-
-compile_old_package() {
-	RELEASE_NODE=$dir/node
-	mkdir "$RELEASE_NODE"
-	cp -r "$RELEASE_TREE"/clients/node/{src,package.json,tsconfig.json} "$RELEASE_NODE"
-	ln -s "$top/build/npm/node_modules" "$RELEASE_NODE/"
-	"$RELEASE_NODE/node_modules/.bin/tsc" --noCheck -p "$RELEASE_NODE" >&2
-}
-
 python=${PYTHON:-$(interpreter python3)}
 versions="PostgreSQL $(answer "SELECT split_part(current_setting('server_version'), ' ', 1)")"
-export NODE RUBY=${RUBY:-ruby} RELEASE_NAME RELEASE_BIN RELEASE_TREE RELEASE_NODE
+export NODE RUBY=${RUBY:-ruby}
 
-case ${1:-} in
-	single_jobs | celery | libraries | payloads | events | retention) use_old_queen 1.2 ;;
-	steps) use_old_queen 1.3 ;;
-esac
 case ${1:-} in
 	flows) use_node bullmq pg-boss @dbos-inc/dbos-sdk ;;
 	working_jobs | single_jobs | backlog)
 		use_node bullmq pg-boss graphile-worker
 		versions+=", $(redis_version)"
 		;;&
-	single_jobs) compile_old_package ;;
 	working_jobs) versions+=", $("$python" --version), $(celery_version)" ;;
 	celery | results) versions+=", $(celery_version), $(redis_version)" ;;
 	libraries) versions+=", $("$python" --version), Rails $("$RUBY" -r rails/version -e 'puts Rails.version')" ;;

@@ -32,7 +32,7 @@ for bench in $chosen; do
 		held_snapshot) printf '## While a snapshot is held\n\n' ;;
 		handlers) printf '## SQL functions as consumers\n\n' ;;
 		flows) printf '## Flows\n\n' ;;
-		steps) printf '## Steps against the last release\n\n' ;;
+		steps) printf '## Steps\n\n' ;;
 		push) printf '## Single pushes against an INSERT and PgQ\n\n' ;;
 		hotlist) printf '## A pop of any partition, by the number of partitions\n\n' ;;
 		wake) printf '## From a push to a waiting consumer\n\n' ;;

@@ -1,11 +1,9 @@
 #!/usr/bin/env bash
-# wide.sh: a queue of very many partitions, against version 1.1 and against a queue of one. Needs the git history, from which it
-# builds that version. A million partitions take about ten minutes, and 6 GB of disk.
+# wide.sh: a queue of very many partitions, against a queue of one. A million partitions take about ten minutes, and 6 GB of disk.
 #
 #   WIDTH=1000000      how many partitions
 #   PARTS="calls restart push"   what is measured besides creating them
-#   REPS (3) pairs; PUSH_SECONDS (15) for a pair of pushes, which is one queen.collect_interval; PUSH_SYNC (on), CLIENTS (4)
-#   RELEASE=3cf8575    the commit to compare with; RELEASE_TREE: a directory in which it is already built
+#   REPS (3) runs or pairs; PUSH_SECONDS (15) for a pair of pushes, which is one queen.collect_interval; PUSH_SYNC (on), CLIENTS (4)
 #
 # Each side has a server of its own. All figures but the delivery after a restart are processor time.
 #   creating     the whole server's, in ten slices by turns; commits of 10,000 partitions with one tiny message each
@@ -18,15 +16,15 @@
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-width=${WIDTH:-1000000} parts=${PARTS:-calls restart push} release=${RELEASE:-3cf8575} tree=${RELEASE_TREE:-$dir/release}
+width=${WIDTH:-1000000} parts=${PARTS:-calls restart push}
 each=${PUSH_SECONDS:-15}
 declare -A host=([wide]=$PGHOST) data=([wide]=$QUEEN_SERVER_DATA) log=([wide]=$QUEEN_SERVER_LOG)
 trap 'rm -rf "$dir"; wait' EXIT
 
-# start_server NAME TREE: it runs until dir is gone
+# start_server NAME: it runs until dir is gone
 start_server() {
 	# shellcheck disable=SC2016 # for the inner shell
-	env -u PGHOST -u PGDATABASE "$2/tools/with_server.sh" -c "shared_buffers=$(answer 'SHOW shared_buffers')" \
+	env -u PGHOST -u PGDATABASE "$top/tools/with_server.sh" -c "shared_buffers=$(answer 'SHOW shared_buffers')" \
 		-c "max_wal_size=$(answer 'SHOW max_wal_size')" sh -c 'echo "$PGHOST $QUEEN_SERVER_DATA $QUEEN_SERVER_LOG" >"$1"
 			while [ -e "$1" ] && kill -0 "$2"; do sleep 1; done' - "$dir/$1.server" $$ >"$dir/$1.log" 2>&1 &
 	until [ -s "$dir/$1.server" ]; do
@@ -43,14 +41,8 @@ on() (
 	"${@:2}"
 )
 
-# result WHAT UNIT FIRST SECOND BAR: a row, whose ratio is FIRST to SECOND
-result() {
-	local cells ratio verdict=
-	cells=$(compared "$3" "$4") ratio=$(median compared 2)
-	[ -z "${5:-}" ] || verdict=$(awk -v ratio="$ratio" -v how="${5% *}" -v bar="${5#* }" \
-		'BEGIN { print (how == "≥" ? ratio >= bar : ratio <= bar) ? "met" : "MISSED" }')
-	row "$1" "$2" "$cells" "${5:-}" "$verdict"
-}
+# result WHAT UNIT SAMPLE: a row
+result() { row "$1" "$2" "$(median "$3")" "$(range "$3")"; }
 
 by_push="queen.push('wide', '1', n::text) FROM generate_series(low, high) n"
 by_push_many="queen.push_many('wide', array_agg('1'::text), array_agg(n::text)) FROM generate_series(low, high) n"
@@ -75,14 +67,12 @@ SELECT round(($cpu - :before) / $width);
 SQL
 }
 
-# visits WHAT CALL [BAR]: a row. GROUP in the call is another group for each pair.
+# visits WHAT CALL: a row. GROUP in the call is another group each time.
 visits() {
-	local n side
+	local n
 	forget
-	for ((n = 0; n < reps; n++)); do
-		for side in released wide; do on $side visit "${2//GROUP/g$n}" >>"$dir/$side.sample"; done
-	done
-	result "$1" 'ns a partition' released wide "${3:-}"
+	for ((n = 0; n < reps; n++)); do visit "${2//GROUP/g$n}" >>"$dir/wide.sample"; done
+	result "$1" 'ns a partition' wide
 }
 
 milliseconds() { date +%s%3N; }
@@ -121,48 +111,39 @@ pushes() {
 		wait $!
 		since_start=no
 	done
-	result "$1" 'ns a commit' wide narrow '≤ 1.2'
+	row "$1" 'ns a commit' "$(compared wide narrow)" '≤ 1.2' "$(awk -v ratio="$(median compared 2)" 'BEGIN { print (ratio <= 1.2) ? "met" : "MISSED" }')"
 }
 
-if [ -z "${RELEASE_TREE:-}" ]; then
-	mkdir "$tree"
-	git -C "$top" archive "$release" | tar -x -C "$tree" || die "commit $release is not in this checkout"
-fi
-start_server released "$tree"
-start_server narrow "$top"
-for side in released wide narrow; do on $side use_database wide; done
+start_server narrow
+for side in wide narrow; do on $side use_database wide; done
 on narrow use_database many
 export PGDATABASE=wide
 
-head_row "$width partitions" unit "$release" now 'times as fast' range bar ''
+head_row "$width partitions" unit median range
 for ((slice = 0; slice < 10; slice++)); do
 	bounds=($((width * slice / 10 + 1)) $((width * (slice + 1) / 10)))
-	on released push_to "$by_push" "${bounds[@]}" >>"$dir/released.sample"
 	on wide push_to "$by_push" "${bounds[@]}" >>"$dir/wide.sample"
 	PGDATABASE=many on narrow push_to "$by_push_many" "${bounds[@]}" >>"$dir/many.sample"
 done
 on narrow dropdb --force many
-result 'creating them by push' 'ns a partition' released wide '≥ 2'
-result 'creating them by push_many, against push' 'ns a partition' released many '≥ 2'
+result 'creating them by push' 'ns a partition' wide
+result 'creating them by push_many' 'ns a partition' many
 disk=$(queen_megabytes)
 
-visits 'subscribe at latest' "queen.subscribe('wide', 'GROUP', 'latest')" '≥ 3'
+visits 'subscribe at latest' "queen.subscribe('wide', 'GROUP', 'latest')"
 group_disk=$((($(queen_megabytes) - disk) / reps))
 if [[ $parts = *calls* ]]; then
-	visits "a group's first pop, which finds nothing" "(SELECT count(*) FROM queen.pop('wide', 'GROUP'))" '≥ 4'
+	visits "a group's first pop, which finds nothing" "(SELECT count(*) FROM queen.pop('wide', 'GROUP'))"
 fi
 if [[ $parts = *restart* ]]; then
 	forget
-	for ((n = 0; n < reps; n++)); do
-		for side in released wide; do on $side old_message >>"$dir/$side.sample"; done
-	done
-	result 'the lone old message after a restart' ms released wide '≥ 4'
+	for ((n = 0; n < reps; n++)); do on wide old_message >>"$dir/wide.sample"; done
+	result 'the lone old message after a restart' ms wide
 fi
 if [[ $parts = *calls* ]]; then
-	reps=1 visits 'lag, one pair' "(SELECT count(*) FROM queen.lag('wide', 'GROUP'))"
-	reps=1 visits 'seek_to_end, one pair' "queen.seek_to_end('wide', 'GROUP')"
+	reps=1 visits 'lag, once' "(SELECT count(*) FROM queen.lag('wide', 'GROUP'))"
+	reps=1 visits 'seek_to_end, once' "queen.seek_to_end('wide', 'GROUP')"
 fi
-rm "$dir/released.server"
 
 if [[ $parts = *push* ]]; then
 	make_messages

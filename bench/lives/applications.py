@@ -21,7 +21,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from .servers import CURRENT, PATIENCE, Failure, Postgres, Redis, Version, spawn, wait_until
+from .servers import NODE_PACKAGE, PATIENCE, PYTHON_PACKAGES, TOP, Failure, Postgres, Redis, spawn, wait_until
 
 PROGRAMS = Path(__file__).parent / "programs"
 
@@ -68,9 +68,8 @@ def _node(library: str, options: Mapping[str, object]) -> list[str]:
     return [os.environ["NODE"], str(PROGRAMS / "node_app.js"), library, json.dumps(options)]
 
 
-def node(stack: ExitStack, version: Version = CURRENT, **options: int | str) -> Application:
-    return Application(stack, Postgres(stack, version), "queen.messages", _node("queen", options),
-                       QUEEN_PACKAGE=version.node_package)
+def node(stack: ExitStack, **options: int | str) -> Application:
+    return Application(stack, Postgres(stack), "queen.messages", _node("queen", options), QUEEN_PACKAGE=NODE_PACKAGE)
 
 
 def bullmq_on_redis(stack: ExitStack, durable: bool, **options: int) -> Application:
@@ -78,26 +77,26 @@ def bullmq_on_redis(stack: ExitStack, durable: bool, **options: int) -> Applicat
 
 
 def bullmq_on_postgres(stack: ExitStack, **options: int) -> Application:
-    return Application(stack, Postgres(stack, None), "bullmq.job", _node("bullmq", options))
+    return Application(stack, Postgres(stack, queen=False), "bullmq.job", _node("bullmq", options))
 
 
 def graphile(stack: ExitStack, **options: int) -> Application:
-    return Application(stack, Postgres(stack, None), "graphile_worker._private_jobs", _node("graphile", options))
+    return Application(stack, Postgres(stack, queen=False), "graphile_worker._private_jobs", _node("graphile", options))
 
 
 class PgBoss(Application):
     def __init__(self, stack: ExitStack, **options: int) -> None:
-        self.postgres = Postgres(stack, None)
+        self.postgres = Postgres(stack, queen=False)
         super().__init__(stack, self.postgres, "pgboss.job WHERE state < 'completed'", _node("pgBoss", options))
 
     def delete(self) -> None:
         self.postgres.execute("DELETE FROM pgboss.job WHERE state = 'completed'")
 
 
-def python(stack: ExitStack, library: str, version: Version = CURRENT, **environment: str) -> Application:
-    return Application(stack, Postgres(stack, version), "queen.messages",
+def python(stack: ExitStack, library: str, **environment: str) -> Application:
+    return Application(stack, Postgres(stack), "queen.messages",
                        [sys.executable, str(PROGRAMS / "python_app.py"), library],
-                       PYTHONPATH=f"{version.tree}/clients/python/src", **environment)
+                       PYTHONPATH=PYTHON_PACKAGES, **environment)
 
 
 def celery_on_redis(stack: ExitStack, durable: bool, **environment: str) -> Application:
@@ -106,12 +105,12 @@ def celery_on_redis(stack: ExitStack, durable: bool, **environment: str) -> Appl
 
 
 def bare_commits(stack: ExitStack, **environment: str) -> Application:
-    server = Postgres(stack, None)
+    server = Postgres(stack, queen=False)
     server.execute("CREATE TABLE commits (note text)")
     return Application(stack, server, "commits WHERE false",
                        [sys.executable, str(PROGRAMS / "python_app.py"), "bare"], **environment)
 
 
-def rails(stack: ExitStack, version: Version = CURRENT) -> Application:
-    return Application(stack, Postgres(stack, version), "queen.messages",
-                       [os.environ["RUBY"], "-I", f"{version.tree}/clients/ruby/lib", str(PROGRAMS / "rails_app.rb")])
+def rails(stack: ExitStack) -> Application:
+    return Application(stack, Postgres(stack), "queen.messages",
+                       [os.environ["RUBY"], "-I", f"{TOP}/clients/ruby/lib", str(PROGRAMS / "rails_app.rb")])

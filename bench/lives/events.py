@@ -7,7 +7,6 @@ from . import messages
 from .harness import Figures, Meter, print_bar, print_table, scaled, started, take_turns
 from .job_queues import HAS_PGMQ
 from .logs import SHARED_PARTITIONS, Log, Pgmq, PgQ, Queen, SharedQueen
-from .servers import RELEASED
 
 BATCH = 100
 BURST = 2000
@@ -37,7 +36,6 @@ def run() -> None:
         f"queen, {SHARED}": SharedQueen,
         "PgQ": PgQ,
         f"queen, {OWN}": partial(Queen, partitions=customers),
-        f"{RELEASED.name}, {OWN}": partial(Queen, partitions=customers, version=RELEASED),
     }
     if HAS_PGMQ:
         makers["pgmq, a queue for each group"] = Pgmq

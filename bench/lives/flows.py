@@ -12,7 +12,7 @@ from functools import partial
 from .applications import PROGRAMS, Application
 from .harness import Figures, Meter, Sample, check_count, is_chosen, print_bar, print_table, scaled, started, take_turns
 from .job_queues import INDEX_SCANS
-from .servers import CURRENT, Failure, Postgres
+from .servers import NODE_PACKAGE, Failure, Postgres
 
 UNFINISHED = {
     "queen": "queen.messages",
@@ -44,10 +44,10 @@ def maintain(server: Postgres, meter: Meter) -> None:
 class Library(Application):
     def __init__(self, stack: ExitStack, library: str, shape: str, indexes: bool = False) -> None:
         settings = [statement.removeprefix("SET ") for statement in INDEX_SCANS if indexes]
-        self.postgres = Postgres(stack, CURRENT if library == "queen" else None, *settings)
+        self.postgres = Postgres(stack, *settings, queen=library == "queen")
         super().__init__(stack, self.postgres, UNFINISHED[library],
                          [os.environ["NODE"], str(PROGRAMS / "node_flows.js"), library, shape],
-                         QUEEN_PACKAGE=CURRENT.node_package)
+                         QUEEN_PACKAGE=NODE_PACKAGE)
 
     def turn(self, flows: int, width: int, analyze: bool = False) -> Figures:
         meter = Meter(self.postgres, flows * width)
@@ -98,7 +98,7 @@ class Fans:
     """Parents of `width` children, one after the other, through SQL."""
 
     def __init__(self, stack: ExitStack, parents: int, width: int, held: bool = False) -> None:
-        self.server = Postgres(stack, CURRENT)
+        self.server = Postgres(stack)
         self.parents, self.width, self.held = parents, width, held
 
     def turn(self) -> Figures:
@@ -156,6 +156,6 @@ def run() -> None:
         compare_fans({"without a snapshot": fan, "under a held snapshot": partial(fan, held=True)}, 1.15, rounds=7)
     if is_chosen("PARTS", "latency"):
         with ExitStack() as stack:
-            server = Postgres(stack, CURRENT)
+            server = Postgres(stack)
             delays = Sample(time_waking(server) for _ in range(scaled(100)))
         print_bar("ms from the last child's commit until its parent is taken", delays, at_most=25)

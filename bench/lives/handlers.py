@@ -17,7 +17,7 @@ from . import messages
 from .applications import PROGRAMS
 from .harness import (Figures, Meter, Sample, check_count, is_chosen, number, print_bar, print_table, scaled, started,
                       take_turns)
-from .servers import CURRENT, Failure, Postgres, Usage, family_time, process_time, spawn, wait_until
+from .servers import PYTHON_PACKAGES, Failure, Postgres, Usage, family_time, process_time, spawn, wait_until
 
 SCHEMA = """
     CREATE TABLE effects (message jsonb);
@@ -66,7 +66,7 @@ class Machine(Postgres):
     """A server with the queue "q". Its usage includes the worker, but not the session that watches for the effects."""
 
     def __init__(self, stack: ExitStack, kind: str, *settings: str) -> None:
-        super().__init__(stack, CURRENT, *settings)
+        super().__init__(stack, *settings)
         self.kind = kind
         self.queues = ["q"]
         self.workers: list[int] = []
@@ -122,7 +122,7 @@ def with_handler(load: Load, stack: ExitStack, *settings: str) -> Machine:
 
 def with_python(load: Load, completion: str, stack: ExitStack) -> Machine:
     machine = Machine(stack, load.kind)
-    environment = {**os.environ, **machine.environment, "PYTHONPATH": f"{CURRENT.tree}/clients/python/src"}
+    environment = {**os.environ, **machine.environment, "PYTHONPATH": PYTHON_PACKAGES}
     machine.workers.append(spawn(stack, sys.executable, str(PROGRAMS / "inserting_worker.py"), load.kind,
                                  str(load.batch), "0" if load.pause else "500", completion,
                                  *machine.create_queues(load.queues), env=environment).pid)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from . import job_queues, logs, messages
 from .harness import Meter, Sample, check_count, number, print_bar, print_table, scaled, started
-from .servers import CURRENT, Postgres
+from .servers import Postgres
 
 
 class Side(NamedTuple):
@@ -46,7 +46,7 @@ def log(stack: ExitStack) -> Side:
 
 
 def timers(stack: ExitStack) -> Side:
-    server = Postgres(stack, CURRENT)
+    server = Postgres(stack)
     server.execute("SELECT queen.create_queue('q')")
 
     def pass_one() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 from psycopg.types.json import set_json_loads
 
-from .servers import CURRENT, Postgres, Version
+from .servers import Postgres
 
 HAS_PGMQ = bool(os.environ.get("PGMQ"))
 # A queue that was empty at its last vacuum misleads the planner, which makes a batch up to twenty times as costly.
@@ -47,8 +47,8 @@ class Queen(JobQueue):
     table = "queen.messages"
     id_columns = 2
 
-    def __init__(self, stack: ExitStack, version: Version = CURRENT) -> None:
-        super().__init__(Postgres(stack, version), "SELECT queen.create_queue('q', 'work')")
+    def __init__(self, stack: ExitStack) -> None:
+        super().__init__(Postgres(stack), "SELECT queen.create_queue('q', 'work')")
 
 
 class Table(JobQueue):
@@ -64,7 +64,7 @@ class Table(JobQueue):
 
     def __init__(self, stack: ExitStack, compression: str = "lz4") -> None:
         super().__init__(
-            Postgres(stack, None, f"default_toast_compression = {compression}"),
+            Postgres(stack, f"default_toast_compression = {compression}", queen=False),
             "CREATE TABLE q (id bigserial PRIMARY KEY, due timestamptz, attempts int DEFAULT 0, message json)",
             "CREATE INDEX ON q (due)",
             *INDEX_SCANS, "SET plan_cache_mode = force_generic_plan")
@@ -78,7 +78,7 @@ class Pgmq(JobQueue):
     table = "pgmq.q_q"
 
     def __init__(self, stack: ExitStack) -> None:
-        super().__init__(Postgres(stack, None, "default_toast_compression = lz4"),
+        super().__init__(Postgres(stack, "default_toast_compression = lz4", queen=False),
                          "CREATE EXTENSION pgmq", "SELECT pgmq.create('q')", *INDEX_SCANS)
         if not self.server.value("SELECT to_regprocedure('pgmq.set_vt(text, bigint[], int)') IS NOT NULL"):
             self.failing = "SELECT count(*) FROM unnest(%b::bigint[]) id, pgmq.set_vt('q', id, 0)"

@@ -1,6 +1,6 @@
 """What retention costs the keeper while events arrive at a steady rate.
 
-A pause would end the steady state, so each version has its rounds in a row, after a warm-up. Costs are for an event
+A pause would end the steady state, so each workload has its rounds in a row, after a warm-up. Costs are for an event
 that was deleted in the round. A bar is met only at the offered rate, and if the keeper keeps up. In the end, all events
 must be gone.
 """
@@ -12,9 +12,9 @@ from functools import partial
 from typing import NamedTuple
 
 from . import messages
-from .harness import Figures, Results, Sample, is_chosen, print_bar, print_table, scaled, setting, take_turns
+from .harness import Figures, Sample, is_chosen, print_bar, print_table, scaled, setting, take_turns
 from .logs import GROUPS, Queen
-from .servers import CURRENT, RELEASED, Version, wait_until
+from .servers import wait_until
 
 MIN_RATE = 0.95  # of the offered one
 
@@ -77,16 +77,16 @@ def turn(shape: Shape, log: Queen) -> Figures:
     }
 
 
-def measure(shape: Shape, version: Version) -> Results:
+def measure(shape: Shape) -> dict[str, Sample]:
     with ExitStack() as stack:
-        log = Queen(stack, scaled(shape.partitions), version, GROUPS[:shape.groups],
+        log = Queen(stack, scaled(shape.partitions), GROUPS[:shape.groups],
                     json.dumps({shape.option: setting("AGE", 5)}))
         log.set_keeper(on=True)
         turn(shape, log)
         offer(shape, log)
-        results = take_turns({version.name: log}, partial(turn, shape), rounds=3)
+        results = take_turns({"queen": log}, partial(turn, shape), rounds=3)
         log.wait_until_empty()
-    return results
+    return {figure: sides["queen"] for figure, sides in results.items()}
 
 
 def shortfall(shape: Shape, found: dict[str, Sample]) -> str:
@@ -102,16 +102,12 @@ def shortfall(shape: Shape, found: dict[str, Sample]) -> str:
 def run() -> None:
     rows, bars = [], []
     for title, shape in SHAPES.items():
-        for version in (CURRENT, RELEASED):
-            if not is_chosen("ROWS", title) or not is_chosen("ONLY", version.name):
-                continue
-            found = {figure: sides[version.name] for figure, sides in measure(shape, version).items()}
-            rows.append([title, version.name, found["cores"],
-                         *(found[figure].median for figure in ("transactions", "rate", "stored"))])
-            if version is CURRENT:
-                figure, limit = ("transactions", 0.05) if shape.batch == 1 else ("cores", 0.3)
-                bars.append((f"{title}: the keeper's {figure}", found[figure], limit, shortfall(shape, found)))
-    print_table(["events", "version", "keeper's cores", "its transactions for an event", "rate reached",
-                 "events stored"], rows)
+        if not is_chosen("ROWS", title):
+            continue
+        found = measure(shape)
+        rows.append([title, found["cores"], *(found[figure].median for figure in ("transactions", "rate", "stored"))])
+        figure, limit = ("transactions", 0.05) if shape.batch == 1 else ("cores", 0.3)
+        bars.append((f"{title}: the keeper's {figure}", found[figure], limit, shortfall(shape, found)))
+    print_table(["events", "keeper's cores", "its transactions for an event", "rate reached", "events stored"], rows)
     for what, sample, limit, reason in bars:
         print_bar(what, sample, at_most=limit, shortfall=reason)

@@ -8,7 +8,7 @@ from . import applications as apps
 from .applications import Application
 from .harness import Figures, Meter, Results, Sample, is_chosen, print_bar, print_table, scaled, started, take_turns
 from .job_queues import INDEX_SCANS
-from .servers import RELEASED, Postgres
+from .servers import Postgres
 
 Makers = Mapping[str, Callable[[ExitStack], Application]]
 
@@ -75,19 +75,13 @@ def single_jobs() -> None:
         "pg-boss": partial(apps.PgBoss, concurrency=1, batchSize=10),  # each notification wakes all its workers
         "graphile-worker": partial(apps.graphile, prefetch=500),
         "queen, sending through your pool": partial(apps.node, ownPool=True),
-        RELEASED.name: partial(apps.node, version=RELEASED),
     })
     print_bar(f"Node against {rival}", cost[rival] / cost["queen"], at_least=0.9)
 
 
-def against_release(title: str, make: Callable[..., Application], peers: Makers) -> None:
-    cost = compare_streams(title, 50, {"queen": make, RELEASED.name: partial(make, version=RELEASED), **peers})
-    print_bar(f"{title} against {RELEASED.name}", cost[RELEASED.name] / cost["queen"], at_least=1.4)
-    print()
-
-
 def celery() -> None:
-    against_release("Celery", partial(apps.python, library="celery"), {
+    compare_streams("Celery", 50, {
+        "queen": partial(apps.python, library="celery"),
         "durable Redis": partial(apps.celery_on_redis, durable=True),
         "default Redis": partial(apps.celery_on_redis, durable=False),
     })
@@ -95,9 +89,9 @@ def celery() -> None:
 
 def python_and_ruby() -> None:
     if is_chosen("ROWS", "Python"):
-        against_release("Python", partial(apps.python, library="pg_queen"), {})
+        compare_streams("Python", 50, {"queen": partial(apps.python, library="pg_queen")})
     if is_chosen("ROWS", "Active Job"):
-        against_release("Active Job", apps.rails, {})
+        compare_streams("Active Job", 50, {"queen": apps.rails})
 
 
 def drain(app: Application, count: int) -> Figures:

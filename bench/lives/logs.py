@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 from .harness import check_count
 from .job_queues import INDEX_SCANS
-from .servers import CURRENT, Postgres, Version, wait_until
+from .servers import Postgres, wait_until
 
 GROUPS = ("g1", "g2", "g3")
 SHARED_PARTITIONS = 16
@@ -38,9 +38,9 @@ class Log(ABC):
 class Queen(Log):
     """A partition for each customer. The keeper deletes only when told to, so that the steps can be told apart."""
 
-    def __init__(self, stack: ExitStack, partitions: int, version: Version = CURRENT,
+    def __init__(self, stack: ExitStack, partitions: int,
                  groups: tuple[str, ...] = GROUPS, options: str = '{"completed_retention": 1}') -> None:
-        self.server = Postgres(stack, version, "queen.maintain_interval = 0")
+        self.server = Postgres(stack, "queen.maintain_interval = 0")
         self.groups = groups
         self.commits = 0
         # The partitions and their cursors exist before the measurement.
@@ -105,7 +105,7 @@ class PgQ(Log):
     """Batches go straight into the event table, which is PgQ's fastest way in."""
 
     def __init__(self, stack: ExitStack) -> None:
-        self.server = Postgres(stack, None)
+        self.server = Postgres(stack, queen=False)
         self.server.execute("CREATE EXTENSION pgq", "SELECT pgq.create_queue('q')",
                             "UPDATE pgq.queue SET queue_rotation_period = '0'",
                             *(f"SELECT pgq.register_consumer('q', '{group}')" for group in self.groups))
@@ -139,7 +139,7 @@ class Pgmq(Log):
     """A queue for each group, and the plain read(), which keeps no order between consumers."""
 
     def __init__(self, stack: ExitStack) -> None:
-        self.server = Postgres(stack, None)
+        self.server = Postgres(stack, queen=False)
         self.server.execute(*INDEX_SCANS)
         self.server.execute("CREATE EXTENSION pgmq", *(f"SELECT pgmq.create('{group}')" for group in self.groups))
 

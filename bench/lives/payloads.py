@@ -7,10 +7,9 @@ from functools import partial
 from typing import NamedTuple
 
 from . import messages
-from .harness import (Figures, Meter, Sample, check_count, is_chosen, print_bar, print_table, scaled, started,
-                      take_turns)
+from .harness import Figures, Meter, check_count, is_chosen, print_table, scaled, started, take_turns
 from .job_queues import HAS_PGMQ, JobQueue, Jobs, Pgmq, Queen, Table
-from .servers import RELEASED, wait_until
+from .servers import wait_until
 
 BATCH = 100
 
@@ -22,11 +21,10 @@ class Shape(NamedTuple):
     delay: int = 0
 
 
-WEBHOOKS = "webhooks, 8 kB"
 SHAPES = {
     "200 bytes": Shape(messages.orders, 5000),
     "1.5 kB": Shape(messages.records, 3000),
-    WEBHOOKS: Shape(messages.webhooks, 1000),
+    "webhooks, 8 kB": Shape(messages.webhooks, 1000),
     "1.5 kB, two retries": Shape(messages.records, 2000, retries=2),
     "1.5 kB, delayed": Shape(messages.records, 3000, delay=1),
 }
@@ -67,13 +65,12 @@ def life(shape: Shape, jobs: list[str], queue: JobQueue) -> Figures:
 def run() -> None:
     makers: dict[str, Callable[[ExitStack], JobQueue]] = {
         "queen": Queen,
-        RELEASED.name: partial(Queen, version=RELEASED),
         "a table": partial(Table, compression="pglz"),
         "a table with lz4": Table,
     }
     if HAS_PGMQ:
         makers["pgmq with lz4"] = Pgmq
-    speeds, wal, gain = [], [], Sample([])
+    speeds, wal = [], []
     with started(makers) as sides:
         others = [name for name in sides if name != "queen"]
         for title, shape in SHAPES.items():
@@ -86,8 +83,5 @@ def run() -> None:
             cost = results["all"]
             speeds.append([title, cost["queen"].median, *(cost[name] / cost["queen"] for name in others)])
             wal.append([title, *(results["wal"][name].median for name in sides)])
-            if title == WEBHOOKS:
-                gain = cost[RELEASED.name] / cost["queen"]
     print_table(["job", "queen, µs", *(f"speed against {name}" for name in others)], speeds)
     print_table(["WAL for a job, bytes", *sides], wal)
-    print_bar(f"webhooks against {RELEASED.name}", gain, at_least=1.7)

@@ -10,15 +10,15 @@ from functools import partial
 from .applications import PROGRAMS, Application
 from .flows import maintain
 from .harness import Figures, Meter, is_chosen, print_bar, print_table, scaled, started, take_turns
-from .servers import CURRENT, Postgres, Redis, wait_until
+from .servers import PYTHON_PACKAGES, Postgres, Redis, wait_until
 
 
 class Side(Application):
     def __init__(self, stack: ExitStack, backend: str) -> None:
-        self.postgres = Postgres(stack, CURRENT)
+        self.postgres = Postgres(stack)
         self.redis = Redis(stack, durable=False) if backend == "redis" else None
         super().__init__(stack, self.postgres, "queen.messages", [sys.executable, str(PROGRAMS / "celery_results.py")],
-                         PYTHONPATH=f"{CURRENT.tree}/clients/python/src",
+                         PYTHONPATH=PYTHON_PACKAGES,
                          BACKEND=f"redis+socket://{self.redis.socket}" if self.redis else backend)
         self.tell("start")
 

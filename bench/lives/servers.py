@@ -14,20 +14,13 @@ import psycopg
 
 TOP = Path(__file__).resolve().parents[2]
 AS_USER = str(TOP / "tools/as_user.sh")
+NODE_PACKAGE = str(TOP / "build/node")
+PYTHON_PACKAGES = str(TOP / "clients/python/src")
 PATIENCE = 300  # seconds
 
 
 class Failure(Exception):
     """There is no valid measurement."""
-
-
-class Version(NamedTuple):
-    """A build of queen, with its own libraries."""
-
-    name: str
-    bin: str
-    tree: str
-    node_package: str
 
 
 class Usage(NamedTuple):
@@ -40,8 +33,7 @@ def output(*command: str) -> str:
     return subprocess.check_output(command, text=True, cwd="/").strip()
 
 
-CURRENT = Version("queen", output("pg_config", "--bindir"), str(TOP), str(TOP / "build/node"))
-RELEASED = Version(*(os.environ.get(f"RELEASE_{part}", "") for part in ("NAME", "BIN", "TREE", "NODE")))
+BIN = output("pg_config", "--bindir")
 
 
 def wait_until(condition: Callable[[], object], what: str, pause: float = 0.1) -> None:
@@ -92,9 +84,8 @@ class Postgres:
         "queen.sleep_after = -1",
     )
 
-    def __init__(self, stack: ExitStack, queen: Version | None, *settings: str) -> None:
+    def __init__(self, stack: ExitStack, *settings: str, queen: bool = True) -> None:
         self.queen = queen
-        self.bin = (queen or CURRENT).bin
         self.dir = stack.enter_context(tempfile.TemporaryDirectory())
         shutil.chown(self.dir, output(AS_USER, "--name"))
         self._control("initdb", "-U", "postgres", "--auth=trust", "--no-locale", "--encoding=UTF8", "--no-sync")
@@ -111,7 +102,7 @@ class Postgres:
             self.execute("CREATE EXTENSION queen")
 
     def _control(self, program: str, *arguments: str) -> None:
-        output(AS_USER, f"{self.bin}/{program}", "-D", f"{self.dir}/data", *arguments)
+        output(AS_USER, f"{BIN}/{program}", "-D", f"{self.dir}/data", *arguments)
 
     def connect(self) -> psycopg.Connection[Any]:
         return psycopg.connect(host=self.dir, port=5432, user="postgres", dbname="postgres", autocommit=True)

@@ -16,7 +16,7 @@ from . import applications as apps
 from .applications import Application
 from .harness import Figures, Meter, print_table, scaled, setting, started
 from .libraries import clean_up, paced_turns, tune_plans
-from .servers import CURRENT, Postgres
+from .servers import Postgres
 
 MILLISECONDS = 100
 HANDLERS = 10  # the default of queen's workers for Node and Python
@@ -47,9 +47,9 @@ def python_sides() -> dict[str, Maker]:
     early = {"MILLISECONDS": str(MILLISECONDS), "PROCESSES": str(HANDLERS)}
     late = {**early, "ACKS_LATE": "1"}
     return {
-        "queen, Python": lambda stack: apps.python(stack, "pg_queen", CURRENT, **early),
-        "queen, Celery": lambda stack: apps.python(stack, "celery", CURRENT, **early),
-        "queen, Celery with `acks_late`": lambda stack: apps.python(stack, "celery", CURRENT, **late),
+        "queen, Python": lambda stack: apps.python(stack, "pg_queen", **early),
+        "queen, Celery": lambda stack: apps.python(stack, "celery", **early),
+        "queen, Celery with `acks_late`": lambda stack: apps.python(stack, "celery", **late),
         "Celery, durable Redis": lambda stack: apps.celery_on_redis(stack, True, **early),
         "Celery with `acks_late`, durable Redis": lambda stack: apps.celery_on_redis(stack, True, **late),
         "Celery, default Redis": lambda stack: apps.celery_on_redis(stack, False, **early),
