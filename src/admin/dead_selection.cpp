@@ -192,15 +192,6 @@ dead_is_visible(const DeadSelection *selection, TupleTableSlot *slot)
 }
 
 bool
-dead_next_visible(DeadScan *scan, const DeadSelection *selection)
-{
-	while (dead_scan_next(scan))
-		if (dead_is_visible(selection, scan->slot))
-			return true;
-	return false;
-}
-
-bool
 dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot)
 {
 	constexpr PartColumns columns = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers,

@@ -33,9 +33,8 @@ DeadSelection dead_selection_arguments(FunctionCallInfo fcinfo, int ids_arg, boo
 /* The max_rows of a function that changes letters. Without one, there is no limit. */
 int64 limit_argument(FunctionCallInfo fcinfo, int argno);
 
-/* For functions that only read: may the caller see the letter's group? The second passes over the others. */
+/* For functions that only read: may the caller see the letter's group? */
 bool dead_is_visible(const DeadSelection *selection, TupleTableSlot *slot);
-bool dead_next_visible(DeadScan *scan, const DeadSelection *selection);
 
 /* Does the letter that a scan has found meet the other criteria, too? Needs an active snapshot; keeps no memory. */
 bool dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot);

@@ -44,12 +44,6 @@ struct RuleSet
 	LocalArray<const QueueFilter *> newer; /* the queues of each living worker of a newer release */
 };
 
-std::string_view
-name_view(Name name)
-{
-	return {name.data, (Size) name.size};
-}
-
 uint64
 hash_of(NullableDatum field, uint64 seed)
 {

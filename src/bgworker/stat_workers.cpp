@@ -13,12 +13,6 @@ namespace queen
 namespace
 {
 
-Cell
-time_cell(TimestampTz at)
-{
-	return null_if(at == 0, at);
-}
-
 double
 milliseconds(int64 microseconds)
 {
@@ -53,15 +47,15 @@ put_process(FunctionCallInfo fcinfo, WorkerKind kind, const RegistryEntry *entry
 									rest > 0 ? GetCurrentTimestamp() + rest : Max(due, GetCurrentTimestamp()));
 
 	if (task_count == 0)
-		put_row(fcinfo, {database, worker_name(kind), pid, process_state(entry, process), time_cell(process->since),
+		put_row(fcinfo, {database, worker_name(kind), pid, process_state(entry, process), time_or_null(process->since),
 						 count_cell(process->failures), next_start});
 	for (const TaskRecord *task = tasks; task < tasks + task_count; task++)
-		put_row(fcinfo, {database, worker_name(kind), pid, process_state(entry, process), time_cell(process->since),
+		put_row(fcinfo, {database, worker_name(kind), pid, process_state(entry, process), time_or_null(process->since),
 						 count_cell(process->failures), next_start, task->name, count_cell(task->runs),
-						 count_cell(task->errors), time_cell(task->last_run),
+						 count_cell(task->errors), time_or_null(task->last_run),
 						 null_if(task->runs == 0, milliseconds(task->last_took)),
 						 null_if(task->runs == 0, milliseconds(task->longest)), milliseconds(task->total),
-						 time_cell(task->next_run), time_cell(task->last_error),
+						 time_or_null(task->next_run), time_or_null(task->last_error),
 						 task->errors == 0 ? nullptr : unpack_sql_state(task->last_sqlstate),
 						 task->errors == 0 ? nullptr : valid_message(task->last_message)});
 }

@@ -9,6 +9,7 @@
 #include "erase/erasure.h"
 #include "limits/overrides.h"
 #include "message/dead_letters.h"
+#include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/transactions/locks.h"
@@ -170,25 +171,6 @@ erase_under_lock(Erasure *erasure)
 	PG_END_TRY();
 }
 
-TupleDesc
-result_type(FunctionCallInfo fcinfo)
-{
-	TupleDesc desc;
-
-	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
-	return BlessTupleDesc(desc);
-}
-
-Datum
-result_row(int64 erased, TupleDesc desc)
-{
-	Datum value = Int64GetDatum(erased);
-	bool isnull = false;
-
-	return HeapTupleGetDatum(heap_form_tuple(desc, &value, &isnull));
-}
-
 } // namespace
 
 QUEEN_FUNCTION(queen_erase)
@@ -198,7 +180,7 @@ Datum
 queen_erase(PG_FUNCTION_ARGS)
 {
 	/* first, because the procedure may be dropped between two steps */
-	TupleDesc desc = result_type(fcinfo);
+	TupleDesc desc = result_row_type(fcinfo);
 	Erasure erasure = {};
 
 	guard_procedure(fcinfo, "queen.erase()", "It commits after each step: CALL it on its own.");
@@ -223,7 +205,7 @@ queen_erase(PG_FUNCTION_ARGS)
 	if (erasure.erased > 0)
 		audit_queue("erased messages of", erasure.queue, erasure.erased);
 	SPI_finish();
-	return result_row(erasure.erased, desc);
+	return make_row(desc, {erasure.erased});
 }
 
 } // namespace queen

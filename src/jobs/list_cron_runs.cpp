@@ -46,7 +46,6 @@ queen_list_cron_runs(PG_FUNCTION_ARGS)
 {
 	const TimerName rule = timer_name_arguments(fcinfo, Right::producer);
 	int64 left = max_rows_argument(fcinfo, 2);
-	const auto time_cell = [](TimestampTz at) { return null_if(at == 0, at); };
 	QueueRow queue = {};
 	JobFinder finder;
 
@@ -64,7 +63,7 @@ queen_list_cron_runs(PG_FUNCTION_ARGS)
 		if (left-- <= 0)
 			break;
 		put_row(fcinfo, {run.due_at, outcome, datum_cell(uuid_to_datum(run.message_id), run.message_id == core::Uuid{}),
-						 time_cell(run.started_at), time_cell(run.finished_at),
+						 time_or_null(run.started_at), time_or_null(run.finished_at),
 						 datum_cell(IntervalPGetDatum(&duration), run.started_at == 0), run.attempts,
 						 null_if(run.skipped == 0, run.skipped),
 						 is_dead ? slot_cstring(finder.letters.slot, dead_col_error) : error});

@@ -45,19 +45,13 @@ name_in(const TupleTableSlot *slot, int column)
 	return {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)};
 }
 
-bool
-is_same(Name a, Name b)
-{
-	return a.size == b.size && memcmp(a.data, b.data, (Size) a.size) == 0;
-}
-
 /* A delayed job's key is only its id. */
 Name
 given_key(const Job *job, Name key)
 {
 	if (is_occurrence(key))
 		return {key.data + 1, key.size - 1};
-	return is_same(key, name_from_cstring(uuid_text(job->id))) ? Name{} : key;
+	return same_name(key, name_from_cstring(uuid_text(job->id))) ? Name{} : key;
 }
 
 /* An occurrence has its content in its rule. Without the rule, it will be dropped. */
@@ -91,7 +85,7 @@ read_timer(const JobReader *reader, Job *job)
 
 	job->timer = {DatumGetUUIDP(slot->tts_values[timer_col_tenant]), name_in(slot, timer_col_queue),
 				  name_in(slot, timer_col_key)};
-	if (memcmp(job->timer.tenant, reader->tenant, UUID_LEN) != 0 || !is_same(job->timer.queue, reader->name) ||
+	if (memcmp(job->timer.tenant, reader->tenant, UUID_LEN) != 0 || !same_name(job->timer.queue, reader->name) ||
 		!is_default_partition(name_in(slot, timer_col_partition)))
 		return false;
 	job->id = uuid_from_datum(slot->tts_values[timer_col_message_id]);
@@ -264,7 +258,7 @@ read_finished(const JobReader *reader, Job *job)
 		return false;
 	job->state = JobState::completed;
 	for (JobState state : {JobState::cancelled, JobState::expired, JobState::replaced})
-		if (is_same(name_in(slot, finished_col_state), name_from_cstring(job_state_name(state))))
+		if (same_name(name_in(slot, finished_col_state), name_from_cstring(job_state_name(state))))
 			job->state = state;
 	job->id = uuid_from_datum(slot->tts_values[finished_col_message_id]);
 	job->priority = DatumGetInt16(slot->tts_values[finished_col_priority]);

@@ -81,7 +81,6 @@ put_type(FunctionCallInfo fcinfo, const TypeStats &stats, core::JobHealth health
 	const bool has_text = *stats.error.headline != '\0' &&
 						  (is_public ? exposes_errors : may_see_errors)(&stats.name.tenant, stats.name.queue);
 	const auto text_cell = [](const char *text) { return Cell(*text != '\0' ? text : nullptr); };
-	const auto time_cell = [](TimestampTz time) { return null_if(time == 0, time); };
 
 	put_row(fcinfo, {&stats.name.tenant,
 					 stats.name.queue,
@@ -98,8 +97,8 @@ put_type(FunctionCallInfo fcinfo, const TypeStats &stats, core::JobHealth health
 					 percentile_cell(figures.runs, 0.5),
 					 percentile_cell(figures.runs, 0.95),
 					 percentile_cell(figures.runs, 0.99),
-					 time_cell(figures.last_completed_at),
-					 time_cell(stats.error_at),
+					 time_or_null(figures.last_completed_at),
+					 time_or_null(stats.error_at),
 					 text_cell(has_text ? stats.error.headline : stats.error.error_class),
 					 text_cell(has_text ? stats.error.cause : stats.error.error_class),
 					 minutes_cell(figures, &core::JobMinute::completed, now),

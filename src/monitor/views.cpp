@@ -37,12 +37,6 @@ milliseconds(int64 microseconds)
 	return (double) microseconds / 1000.0;
 }
 
-Cell
-time_or_null(TimestampTz at)
-{
-	return null_if(at == 0, at);
-}
-
 /* The event counts of an object as columns. Without shared memory `since` is 0, and they are null. */
 struct EventCells : core::EventCounts
 {

@@ -14,6 +14,16 @@ namespace queen::cli
 char32_t take_character(std::string_view &text);
 inline constexpr char32_t invalid_character = 0xffffffff;
 
+/* Remove the first byte if it is this one. */
+inline bool
+take_prefix(std::string_view &text, char prefix)
+{
+	const bool found = text.starts_with(prefix);
+
+	text.remove_prefix(found);
+	return found;
+}
+
 /* Without the white space at its ends. */
 std::string_view without_blanks(std::string_view text);
 

@@ -31,15 +31,6 @@ is_digit(char byte)
 	return byte >= '0' && byte <= '9';
 }
 
-bool
-take(std::string_view &text, char byte)
-{
-	const bool found = text.starts_with(byte);
-
-	text.remove_prefix(found);
-	return found;
-}
-
 double
 take_number(std::string_view &text)
 {
@@ -56,7 +47,7 @@ take_clock(std::string_view &text, double hours)
 	double seconds = hours * 3600;
 
 	for (const double unit : {60, 1})
-		seconds += take(text, ':') ? take_number(text) * unit : 0;
+		seconds += take_prefix(text, ':') ? take_number(text) * unit : 0;
 	return seconds;
 }
 
@@ -240,7 +231,7 @@ seconds_of(std::string_view interval)
 
 		if (interval.starts_with(':'))
 			total += sign * take_clock(interval, number);
-		else if (take(interval, '-'))
+		else if (take_prefix(interval, '-'))
 			total += sign * (number * 12 + take_number(interval)) * month;
 		else
 			total += sign * number * unit_of(interval, in_time_part);
@@ -331,7 +322,7 @@ indented_json(std::string_view json, size_t width)
 		depth += opens && whole == 0;
 		if (token == "," || (opens && whole == 0))
 		{
-			take(json, ' ');
+			take_prefix(json, ' ');
 			new_line();
 		}
 	}

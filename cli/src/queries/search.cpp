@@ -40,15 +40,6 @@ struct Term
 	bool open_end = false;
 };
 
-bool
-take_prefix(std::string_view &text, char prefix)
-{
-	const bool found = text.starts_with(prefix);
-
-	text.remove_prefix(found);
-	return found;
-}
-
 std::vector<Term>
 terms_of(std::string_view text)
 {

@@ -53,6 +53,19 @@ array_of(Batch batch, Part part, Oid type)
 	return array;
 }
 
+void
+add_options(Statement &statement, const Destination &to, bool has_keys)
+{
+	statement.named("delay", to.delay)
+		.named("deliver_at", to.deliver_at)
+		.named("priority", to.priority)
+		.named("ttl", to.ttl)
+		.named("on_duplicate", to.on_duplicate)
+		.named("dedup_window", has_keys ? to.dedup_window : std::nullopt);
+	if (to.max_attempts != 0)
+		statement.named("max_attempts", to.max_attempts);
+}
+
 /* A call for each message, which has every option. */
 Statement
 single_calls(const Destination &to, Batch batch, bool is_json)
@@ -66,15 +79,8 @@ single_calls(const Destination &to, Batch batch, bool is_json)
 		.sql(to.is_work ? Sql("enqueue") : Sql("push"))
 		.sql(is_json ? Sql("(") : Sql("_bytes("))
 		.append(routed_queue(to.queue, to.node, to.epoch))
-		.sql(is_json ? Sql(", content::jsonb") : Sql(", content"))
-		.named("delay", to.delay)
-		.named("deliver_at", to.deliver_at)
-		.named("priority", to.priority)
-		.named("ttl", to.ttl)
-		.named("on_duplicate", to.on_duplicate)
-		.named("dedup_window", has_keys ? to.dedup_window : std::nullopt);
-	if (to.max_attempts != 0)
-		statement.named("max_attempts", to.max_attempts);
+		.sql(is_json ? Sql(", content::jsonb") : Sql(", content"));
+	add_options(statement, to, has_keys);
 	if (has_routes)
 		statement.sql(to.is_work ? Sql(", key => route") : Sql(", partition => route"));
 	if (has_keys)
@@ -108,15 +114,8 @@ array_call(const Destination &to, Batch batch, bool is_json)
 	statement.sql(to.is_work ? Sql("(queen.enqueue_array(") : Sql("(queen.push_many("))
 		.append(routed_queue(to.queue, to.node, to.epoch))
 		.sql(is_json ? Sql(", messages => ") : Sql(", payloads => "))
-		.binary(array_of(batch, &Outgoing::content, is_json ? text_oid : bytea_oid))
-		.named("delay", to.delay)
-		.named("deliver_at", to.deliver_at)
-		.named("priority", to.priority)
-		.named("ttl", to.ttl)
-		.named("on_duplicate", to.on_duplicate)
-		.named("dedup_window", has_keys ? to.dedup_window : std::nullopt);
-	if (to.max_attempts != 0)
-		statement.named("max_attempts", to.max_attempts);
+		.binary(array_of(batch, &Outgoing::content, is_json ? text_oid : bytea_oid));
+	add_options(statement, to, has_keys);
 	if (any_has(batch, &Outgoing::headers))
 		statement.sql(", headers => ").binary(array_of(batch, &Outgoing::headers, text_oid));
 	if (std::any_of(batch.begin(), batch.end(), [&](const Outgoing &one) { return one.route != route; }))

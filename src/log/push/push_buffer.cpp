@@ -124,12 +124,6 @@ hash_name(uint32 scope, Name name)
 	return hash_combine(scope, hash_bytes((const unsigned char *) name.data, name.size));
 }
 
-bool
-same_name(Name a, Name b)
-{
-	return a.size == b.size && memcmp(a.data, b.data, (Size) a.size) == 0;
-}
-
 /* The chain in which an entry with this hash is. */
 NameEntry *
 name_chain(const NameTable *table, uint32 hash)

@@ -6,6 +6,8 @@
 #ifndef QUEEN_SERVER_CALLS_ERRORS_H
 #define QUEEN_SERVER_CALLS_ERRORS_H
 
+#include <string_view>
+
 #include "server/pg.h"
 
 namespace queen
@@ -32,6 +34,18 @@ inline Name
 name_from_cstring(const char *name)
 {
 	return {name, (int) strlen(name)};
+}
+
+inline std::string_view
+name_view(Name name)
+{
+	return {name.data, (Size) name.size};
+}
+
+inline bool
+same_name(Name a, Name b)
+{
+	return a.size == b.size && memcmp(a.data, b.data, (Size) a.size) == 0;
 }
 
 /* As text, in the current memory context. */

@@ -84,6 +84,12 @@ null_if(bool condition, Cell cell)
 	return condition ? nullptr : cell;
 }
 
+inline Cell
+time_or_null(TimestampTz at)
+{
+	return null_if(at == 0, at);
+}
+
 /* Add a row to the result of a set-returning function, after InitMaterializedSRF. */
 void put_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells);
 

@@ -102,12 +102,6 @@ end_of(const QueueRow *queue, const MessageRow *row, JobClaim claim, DeliveryEnd
 	return end == JobEnd::none && verdict == DeliveryEnd::fail ? JobEnd::failed : end;
 }
 
-Jsonb *
-headers_of(const MessageRow *row)
-{
-	return row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
-}
-
 int64
 delay_of(const QueueRow *queue, const MessageRow *row, const JobVerdict *verdict)
 {
@@ -119,14 +113,15 @@ delay_of(const QueueRow *queue, const MessageRow *row, const JobVerdict *verdict
 	if (verdict->end != DeliveryEnd::retry)
 		return 0;
 	/* a framework's retries have delays of their own, and do not lengthen the queue's */
-	return retry_delay_of(&queue->options, Max(row->attempts - job_header_count(headers_of(row), retries_header), 1));
+	return retry_delay_of(&queue->options,
+						  Max(row->attempts - job_header_count(message_row_headers(row), retries_header), 1));
 }
 
 /* People choose a single attempt for work that must not be repeated. */
 bool
 may_start_again(const QueueRow *queue, const MessageRow *row)
 {
-	const int32 own = job_header_count(headers_of(row), max_attempts_header);
+	const int32 own = job_header_count(message_row_headers(row), max_attempts_header);
 
 	if (row->tag.phase == DeliveryPhase::unstarted)
 		return true;
@@ -137,7 +132,7 @@ void
 revise(const MessageTable *messages, const QueueRow *queue, MessageRow *row, const JobRevision *revision)
 {
 	const Datum content = revision->message != 0 ? revision->message : revision->payload;
-	Jsonb *headers = headers_of(row);
+	Jsonb *headers = message_row_headers(row);
 
 	/* other consumers trust a job as much as its producer */
 	Entrance entrance = entrance_of_role(GetUserId(), "enqueue_many", name_from_cstring(queue->name));

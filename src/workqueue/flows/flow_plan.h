@@ -59,12 +59,6 @@ struct FlowPlan
 	}
 };
 
-inline std::string_view
-name_view(Name name)
-{
-	return {name.data, (Size) name.size};
-}
-
 /* With a parent_queue, the jobs are children: all are needed, and that is their default queue. 22023, 54000. */
 FlowPlan flow_plan_read(NullableDatum jobs, const char *parent_queue);
 

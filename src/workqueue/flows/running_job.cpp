@@ -31,7 +31,7 @@ found(RunningJob *running)
 bool
 excuse_earlier_attempts(MessageRow *row)
 {
-	Jsonb *headers = row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
+	Jsonb *headers = message_row_headers(row);
 
 	if (row->attempts - 1 <= job_header_count(headers, retries_header))
 		return false;

@@ -108,6 +108,13 @@ struct MessageRow
 	bool nulls[message_cols];
 };
 
+/* Null if it has none. */
+inline Jsonb *
+message_row_headers(const MessageRow *row)
+{
+	return row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
+}
+
 /* 9999-01-01, because many drivers cannot read an infinite time. */
 inline constexpr TimestampTz expires_never = 2921575 * USECS_PER_DAY;
 

@@ -32,12 +32,6 @@ progress_number(const JsonbValue *value)
 	return number <= max_progress_number ? number : -1;
 }
 
-Jsonb *
-headers_of_row(const MessageRow *row)
-{
-	return row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
-}
-
 } // namespace
 
 const char *
@@ -74,14 +68,14 @@ progress_checked(Jsonb *reported)
 void
 progress_set(MessageRow *row, const char *progress)
 {
-	row->values[message_col_headers] = JsonbPGetDatum(jsonb_with(headers_of_row(row), progress_header, progress));
+	row->values[message_col_headers] = JsonbPGetDatum(jsonb_with(message_row_headers(row), progress_header, progress));
 	row->nulls[message_col_headers] = false;
 }
 
 TimestampTz
 progress_reported_at(const MessageRow *row)
 {
-	JsonbValue *progress = jsonb_member(headers_of_row(row), progress_header);
+	JsonbValue *progress = jsonb_member(message_row_headers(row), progress_header);
 	const double at = progress != nullptr ? progress_number(jsonb_member(JsonbValueToJsonb(progress), "at")) : -1;
 
 	/* a sender may have set the header, too */

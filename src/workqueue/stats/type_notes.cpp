@@ -243,8 +243,7 @@ const TransactionParticipant type_notes_participant = {nullptr, nullptr, ended, 
 Name
 type_of_row(const MessageRow *row)
 {
-	const Name type =
-		type_in_headers(row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]));
+	const Name type = type_in_headers(message_row_headers(row));
 
 	return type.data == nullptr && may_have_type_in_message(row) ? type_in_message(message_jsonb(row)) : type;
 }
