@@ -160,7 +160,10 @@ def _binds(session: Any) -> set[Any]:
 
 def _may_have_several_binds(session: Any) -> bool:
     routes = type(session).get_bind is not sys.modules["sqlalchemy.orm"].Session.get_bind
-    return routes or session.bind is None or bool(_binds(session))
+    if routes or session.bind is None or _binds(session):
+        return True
+    # A single statement can name another bind.
+    return bool(session.in_transaction()) and any(it.engine is not session.bind.engine for it in _enlisted(session))
 
 
 @cache
