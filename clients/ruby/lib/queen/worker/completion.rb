@@ -8,6 +8,7 @@ module Queen
       PAUSE = 0.02
       TRIES = 1500
       COMPLETE_CHECKED = "SELECT queen.complete($1::uuid, queen.check_lease($1::uuid, $2::uuid, $3::jsonb))"
+      REFUSE = "SELECT queen.complete($1::uuid, gen_random_uuid())"
       ACK_ALL = "SELECT min(queen.ack(lease, up_to)) FROM unnest($1::uuid[], $2::bigint[]) ends (lease, up_to)"
       ACK_ALL_CHECKED = "SELECT min(queen.ack(queen.check_lease(NULL, lease, committed), up_to)) " \
                         "FROM unnest($1::uuid[], $2::bigint[], $3::jsonb[]) ends (lease, up_to, committed)"
@@ -18,7 +19,7 @@ module Queen
           if delivery.offset
             !of_partitions([token], [delivery.offset], [committed], pool).nil?
           elsif delivery.successors.any? || delivery.result
-            %w[retrying done].include?(report(Outcome.of_return(delivery), token, pool, committed)["status"])
+            with_outcome(delivery, token, committed, pool)
           elsif committed
             Database.value(COMPLETE_CHECKED, delivery.message_id, token, committed, pool:)
           else
@@ -47,6 +48,15 @@ module Queen
             raise Database.advise(answer["sqlstate"], answer["error"]) || Error.new(answer["error"])
           end
           raise Error, "another transaction has locked the job"
+        end
+
+        private
+
+        # A report raises nothing for a lost lease. REFUSE does, so the work rolls back even if the job rescues Lost.
+        def with_outcome(delivery, token, committed, pool)
+          status = report(Outcome.of_return(delivery), token, pool, committed)["status"]
+          Database.value(REFUSE, delivery.message_id, pool:) if status == "lost"
+          %w[retrying done].include?(status)
         end
       end
     end
