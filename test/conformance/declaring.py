@@ -49,12 +49,27 @@ def saved_options(t: Trial) -> None:
     t.check(not changed, "writing back the options that were read changes none", changed)
 
 
+def rules(t: Trial) -> set[str]:
+    keys = json.dumps(t.sql("SELECT timer_key FROM queen.list_cron_rules('idle3')"))
+    return {rule for rule in ("dropped", "kept", "added", "manual") if rule in keys}
+
+
+@needs("cron rules")
+def foreign_rules(t: Trial) -> None:
+    t.work(processes=0)
+    t.sql("SELECT queen.declare_queue('idle3', 'work')")
+    for application, rule in ("mail", "kept"), ("", "dropped"), ("", "added"):
+        t.add_worker(Settings(rules=rule, application=application, extra_queue="idle3", untuned=True))
+        t.wait_for(f"the worker has declared {rule}", lambda: rule in rules(t) and t.waits())
+        t.terminate()
+        t.await_exit()
+    found = rules(t)
+    t.sql("SELECT queen.unschedule_cron('idle3', timer_key) FROM queen.list_cron_rules('idle3')")
+    t.check(found == {"kept", "added"}, "a worker deletes the cron rules of its application, and no other's", found)
+
+
 @needs("cron rules")
 def cron(t: Trial) -> None:
-    def rules() -> set[str]:
-        keys = json.dumps(t.sql("SELECT timer_key FROM queen.list_cron_rules('idle3')"))
-        return {rule for rule in ("dropped", "kept", "added", "manual") if rule in keys}
-
     def start(release: str) -> Process:
         worker = t.add_worker(Settings(rules=release))
         t.wait_for("all workers wait", lambda: t.shown(worker) and t.waits() == len(t.workers))
@@ -67,15 +82,15 @@ def cron(t: Trial) -> None:
     t.work(processes=0)
     t.sql("SELECT queen.declare_queue('idle3', 'work'), queen.declare_cron('idle3', 'manual', '0 0 29 2 *', '0')")
     old = start("dropped kept")
-    t.wait_for("the old release has its rules", lambda: rules() == {"dropped", "kept", "manual"})
+    t.wait_for("the old release has its rules", lambda: rules(t) == {"dropped", "kept", "manual"})
     start("kept added")
-    t.wait_for("the new release has replaced them", lambda: rules() == {"kept", "added", "manual"})
+    t.wait_for("the new release has replaced them", lambda: rules(t) == {"kept", "added", "manual"})
     stop(old)
     old = start("dropped kept")
-    beside = rules()
+    beside = rules(t)
     stop(old)
-    t.check(beside == rules() == {"kept", "added", "manual"},
-            "an old worker that restarts during a deployment leaves the new cron rules alone", (beside, rules()))
+    t.check(beside == rules(t) == {"kept", "added", "manual"},
+            "an old worker that restarts during a deployment leaves the new cron rules alone", (beside, rules(t)))
 
 
 def open_creation(t: Trial) -> None:

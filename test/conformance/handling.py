@@ -21,6 +21,24 @@ def transaction(t: Trial) -> None:
             t.counts(rolled_back + committed))
 
 
+@needs("a separate broker")
+def separate_broker(t: Trial) -> None:
+    """A job that was sent before the commit would outlast its failure. SQLAlchemy commits in a random order."""
+    write = """DO $$ BEGIN CREATE TEMP TABLE orders (n int UNIQUE INITIALLY DEFERRED) ON COMMIT DROP;
+        INSERT INTO orders VALUES (1), ({}); END $$"""
+    labels = ["undeclared-plain", "undeclared-atomic"]
+    t.sql("SELECT queen.pause('undeclared')")
+    for label in labels:
+        t.send([f"{label}-rolled-back"], commit=False, elsewhere=write.format(2))
+        for n in range(4):
+            t.send([f"{label}-refused{n}"], elsewhere=write.format(1))
+        t.send([label], elsewhere=write.format(2))
+    found = set(t.jobs("state", "undeclared"))
+    t.sql("SELECT queen.purge_queue('undeclared'), queen.resume('undeclared')")
+    t.check(found == set(labels), "a job follows the commit in another database, and not a rollback or a failed commit",
+            found ^ set(labels))
+
+
 def trace(t: Trial) -> None:
     t.work()
     traced, plain = ([f"{queue}-{label}" for queue in t.queues] for label in ("traced", "plain"))

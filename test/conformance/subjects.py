@@ -31,6 +31,8 @@ LACKS = {
                              "it has no chains, and handlers send on the application's connections"),
     "cron rules": dict.fromkeys(("program", *PLAIN_SQL), "rules are declared apart from the worker")
     | dict.fromkeys(CELERY, "Celery has beat"),
+    "a separate broker": dict.fromkeys(("program", *PLAIN_SQL), "it sends in SQL, whose transaction has one database")
+    | dict.fromkeys(NODE, "it sends on the connection that it is given, and watches no other"),
     "one broker connection": dict.fromkeys(GREENLETS, "under this pool, Celery opens another for its remote control"),
     "a blocked log": dict.fromkeys(GREENLETS, "a write that blocks stops all greenlets, as any blocking code does"),
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
@@ -52,6 +54,7 @@ class Settings(NamedTuple):
     extra_queue: str = "defaults"   # a work queue without options of the operator's
     port: int | None = None         # in place of the trial's
     rules: str = ""                 # the names of its cron rules
+    application: str = ""           # in place of the library's default name
     version: Version = CURRENT
     untuned: bool = False           # with the worker's own defaults, and on two work queues
     program_slots: int = 0          # of an untuned `queen work`, which by default has one
@@ -67,7 +70,7 @@ class Settings(NamedTuple):
         return self.tuning("--concurrency", self.concurrency, "--stop-timeout", self.stop_timeout)
 
     def variables(self) -> dict[str, str]:
-        return {"QUEUES": ",".join(self.work_queues), "RULES": self.rules,
+        return {"QUEUES": ",".join(self.work_queues), "RULES": self.rules, "APPLICATION": self.application,
                 **dict(zip(("CONCURRENCY", "STOP_TIMEOUT"), self.tuning(self.concurrency, self.stop_timeout)))}
 
 

@@ -67,7 +67,8 @@ class Trial:
         self.leases_ended: set[str] = set()  # the messages that end_leases has made available again
         self.environment = {
             **{name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")},
-            "PGHOST": "127.0.0.1", "PGPORT": str(port), "PGDATABASE": subject.name, "WORK_URL": self.service.url}
+            "PGHOST": "127.0.0.1", "PGPORT": str(port), "PGDATABASE": subject.name, "WORK_URL": self.service.url,
+            "SERVER_PORT": str(server_port)}
 
     # ---- verdicts ----
 
@@ -264,8 +265,8 @@ class Trial:
 
     def send(self, names: Iterable[str], partition: Callable[[str], str] = lambda name: "customer",
              commit: bool = True, headers: dict[str, str] | None = None, key: Callable[[str], str] | None = None,
-             version: Version = CURRENT) -> None:
-        """In one transaction, with the subject's own producer."""
+             version: Version = CURRENT, elsewhere: str | None = None) -> None:
+        """In one transaction, with the subject's own producer. elsewhere is its work in another database."""
         def row(name: str) -> dict[str, object]:
             queue, options = name.partition("-")[0], {"headers": headers or {}}
             if key:
@@ -278,7 +279,7 @@ class Trial:
                     "partition": partition(name) if queue == EVENTS else None}
 
         rows, producer = list(map(row, names)), self.producer(version)
-        producer.stdin.write(json.dumps({"rows": rows, "commit": commit}).encode() + b"\n")
+        producer.stdin.write(json.dumps({"rows": rows, "commit": commit, "elsewhere": elsewhere}).encode() + b"\n")
         producer.stdin.flush()
         self.wait_for("the producer answers", lambda: producer.stdout.read(1) or producer.poll() is not None,
                       PATIENCE + len(rows) / 20)

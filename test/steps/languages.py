@@ -19,12 +19,13 @@ LACKS = {
     "waits side by side": dict.fromkeys(SEQUENTIAL, "a handler is in one place at a time"),
     "steps side by side": dict.fromkeys((*SEQUENTIAL, "sql"), "a handler is in one place at a time"),
     "a signal's default value": {"sql": "the outcome tells a signal from a timeout"},
+    "ids of any form": {"activejob": "it refuses any other than a job's as a wrong argument", "sql": "an id is a uuid"},
 }
 
 # Each has a queue of its name, in every language that can have it.
 HANDLERS = """commit_in_step step_in_transaction wait_in_step caught_wait polling guard_clause result_types compensation
     three_tries alerting checkout pages branches siblings reminder two_items approval split part long_replay credit
-    credit_in_step webhook place_order approve_order place_flow""".split()
+    credit_in_step settle settle_late webhook forget count_steps place_order place_flow""".split()
 
 
 class Language(subjects.Subject):

@@ -111,8 +111,10 @@ class Shop(Trial):
         """Has the program send something, as its web server would, and returns the answer."""
         return self.reaches(Job(handler, self.enqueue(handler, argument), ""), "completed")["result"]
 
-    def signal(self, job: Job, name: str, value: object = None, keep: bool = False) -> str:
-        return self.ask("webhook", {"queue": job.queue, "id": job.id, "name": name, "value": value, "keep": keep})
+    def signal(self, job: Job, name: str, value: object = None, **options: object) -> str:
+        """With the option key, that finds the job. The answer is "refused" after the library's error for no job."""
+        return self.ask("webhook", {"queue": job.queue, "id": job.id, "name": name, "value": value, "key": None,
+                                    "keep": False, "missing_ok": False, **options})
 
     def row(self, job: Job) -> dict[str, Any]:
         return self.value("SELECT to_jsonb(it) FROM queen.get_job(%s, %s) it", job.queue, job.id)

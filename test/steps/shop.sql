@@ -34,3 +34,12 @@ BEGIN
 END $$;
 CREATE CONSTRAINT TRIGGER audit AFTER INSERT ON bookings INITIALLY DEFERRED
     FOR EACH ROW WHEN (NEW.what = 'credit') EXECUTE FUNCTION audit();
+
+-- Makes the commit of a settlement fail while the service "commit" is down.
+CREATE FUNCTION veto() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF NOT call_service(NEW."order", 'commit') THEN RAISE check_violation; END IF;
+    RETURN NULL;
+END $$;
+CREATE CONSTRAINT TRIGGER veto AFTER INSERT ON bookings INITIALLY DEFERRED
+    FOR EACH ROW WHEN (NEW.what = 'settle') EXECUTE FUNCTION veto();

@@ -1,13 +1,17 @@
 """The scenarios: one for each kind of slip. A job runs the handler of that name in programs/."""
+import contextlib
 import json
+import subprocess
 
 from declaring import await_health, start_with_health
-from shop import ATTEMPTS, Shop
-from trial import EVENTS, HOUR, needs
+from languages import PROGRAMS
+from shop import ATTEMPTS, Job, Shop
+from trial import EVENTS, GROUP, HOUR, SESSIONS, needs
 
 WARNING = "without coming back to"
 PAGES = 2 * ATTEMPTS
 STEPS, WAITS = 300, 30
+NO_JOB = "01a22986-7a10-7c42-8f6e-a3d9e1c24715"
 
 
 def has_used_attempts(t: Shop, order: str, service: str) -> bool:
@@ -84,6 +88,56 @@ def step_keys(t: Shop) -> None:
     charges, shipments = t.calls(job.order, "charge"), t.calls(job.order, "ship")
     t.check(charge != ship and set(charges) == {charge} and shipments == [ship, ship],
             "each step has the key that queen.step_key gives it, in every attempt", (charges, shipments))
+
+
+# ---- only its own commit completes a job ----
+
+def settle_late(t: Shop, meanwhile: str) -> Job:
+    """Ends the lease and runs the statement. Both commit once the completion has begun, ahead of a heartbeat.
+
+    The handler catches the completion's error, commits all the same, and then raises.
+    """
+    order = t.new_order()
+    with contextlib.ExitStack() as stack:
+        rival = stack.enter_context(contextlib.closing(t.connect()))
+        with t.holding(order, "work"):
+            job = t.start("settle_late", order, failing=("outcome",))
+            if t.lacks("a worker"):
+                psql = subprocess.Popen(["psql", "-XqU", "worker", "-f", f"{PROGRAMS}/settle_late.sql"],
+                                        env=t.environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+                stack.callback(lambda: (psql.kill(), psql.wait()))
+            t.reach_service(order, "work")
+            rival.cursor().execute(f"""SELECT queen.change_visibility(message_id, receipt, '1 ms')
+                FROM queen.messages WHERE message_id = %s; SELECT pg_sleep(0.002); {meanwhile}""", [job.id])
+        t.wait_for("the completion has begun", lambda: t.sql(f"""SELECT 1 FROM {SESSIONS}
+            AND query ~ 'queen.(complete|worker_report)'
+            AND pid IN (SELECT pid FROM pg_locks WHERE relation = 'bookings'::regclass)"""))
+        rival.commit()
+        t.reach_service(order, "outcome")
+    return job
+
+
+def late_completion(t: Shop) -> None:
+    job = settle_late(t, "SELECT queen.pause('settle_late')")
+    t.sql("SELECT queen.resume('settle_late')")
+    row = t.row(job)
+    found = t.calls(job.order, "outcome"), t.bookings(job.order), row["state"], row["result"]
+    t.check(found == (["completed"], ["settle"], "completed", "settled"), "a completion counts after its lease", found)
+    job = settle_late(t, "SELECT queen.dequeue('settle_late')")
+    row = t.row(job)
+    found = t.calls(job.order, "outcome"), t.bookings(job.order), row["state"], row["attempts"]
+    t.check(found == (["lost"], [], "running", 2), "after the next delivery it raises, and its writes roll back", found)
+
+
+def failed_commit(t: Shop) -> None:
+    job = t.start("settle", failing=("commit",))
+    row = t.reaches(job, "retrying")
+    t.check(row["attempts"] == 1 and not t.bookings(job.order)
+            and ("check_violation" if t.lacks("a worker") else "did not commit") in row["last_error"],
+            "if the commit of a completion fails, so does the attempt, although the handler returns", row)
+    t.outages(job.order)
+    t.run_now(job)
+    t.finishes(job, ["settle"], "the retry books once")
 
 
 # ---- nothing passes a wait ----
@@ -173,7 +227,11 @@ def escaped_failure(t: Shop) -> None:
     t.run_now(job)
     t.reaches(job, "dead")
     t.check(len(t.calls(job.order, "ship")) == 1, "a plain retry keeps the failure", t.calls(job.order, "ship"))
-    t.sql("SELECT queen.forget_failure(%s, %s, 'ship')", job.queue, job.id)
+    t.sql("SELECT queen.grant_admin('worker', %s)", job.queue)
+    t.reaches(Job("forget", t.enqueue("forget", [job.queue, job.id, None]), ""), "retrying")
+    forgotten = t.ask("forget", [job.queue, job.id, "ship"])
+    t.sql("SELECT queen.revoke_admin('worker', %s)", job.queue)
+    t.check(forgotten == 1, "a null for the step's name is refused, and forgets nothing", forgotten)
     t.run_now(job)
     t.finishes(job, ["alert", "ship"], "a retry that forgets the failure finishes the job")
 
@@ -300,9 +358,16 @@ def signal_by_key(t: Shop) -> None:
     t.ask("place_order", order)
     [job] = t.find("approval", order)
     t.reaches(job, "waiting", "approval")
-    answers = [t.ask("approve_order", t.new_order()), t.ask("approve_order", order)]
+    answers = [t.signal(job, "approval", "ann", key=key, missing_ok=True) for key in (t.new_order(), order)]
     t.check(answers == ["absent", "signalled"], "a signal finds its job by the dedup key", answers)
     t.finishes(job, ['approved: "ann"'], "the job gets its value")
+
+
+def missed_signal(t: Shop) -> None:
+    malformed = [] if t.lacks("ids of any form") else [{"id": "x"}, {"id": None}]
+    for miss in {}, {"key": "nobody"}, *malformed:
+        answers = [t.signal(Job("approval", NO_JOB, ""), "approval", missing_ok=it, **miss) for it in (False, True)]
+        t.check(answers == ["refused", "absent"], f"a signal for no job raises, unless it may miss: {miss}", answers)
 
 
 @needs("a signal's default value")
@@ -356,10 +421,33 @@ def no_children(t: Shop) -> None:
     t.finishes(t.start("split"), ["0 of 0 parts"], "a job whose list of children is empty goes on")
 
 
-# The last leaves no worker.
+def long_list(t: Shop) -> None:
+    flow = [{"name": "first", "delay": "1 day"}, *[{"needs": ["first"]}] * 1001]
+    flow = [{"queue": "checkout", "message": t.subject.message("checkout", ""), **job} for job in flow]
+    first = t.sql("SELECT message_id::text FROM queen.enqueue_flow(%s)", json.dumps(flow))[0][0]
+    count = t.ask("count_steps", ["checkout", first])
+    t.sql("SELECT queen.purge_queue('checkout')")
+    t.check(count == 1001, "a list without a limit is complete", count)
+
+
+@needs("logs")
+def named_group(t: Shop) -> None:
+    t.work(processes=0)
+    t.sql("SELECT queen.subscribe(%s, 'other'), queen.unsubscribe(%s, %s)", EVENTS, EVENTS, GROUP)
+    if t.lacks("a worker"):
+        t.sql("""SELECT queen.declare_handler(%s, 'handlers.credit(jsonb)', %s, '{"role": "worker"}')""", EVENTS, GROUP)
+    else:
+        t.work()
+    t.wait_for("the group exists", lambda: (GROUP,) in t.sql("SELECT consumer_group FROM queen.list_groups('events')"))
+    t.sql("SELECT queen.unsubscribe(%s, 'other')", EVENTS)
+    t.say("ok", "a consumer creates the group that it names, although the log has another")
+
+
+# The last two replace the worker, and the very last delivers old events again.
 SCENARIOS = {scenario.__name__: scenario for scenario in (
     commit_in_step, step_in_transaction, job_transaction, event_transaction, step_in_job_transaction, step_keys,
-    wait_in_step, caught_wait, polling, guard_clause,
+    late_completion, failed_commit, wait_in_step, caught_wait, polling, guard_clause,
     result_types, caught_failure, repeated_failure, uncaught_failure, escaped_failure,
-    several_waits, waiting_again, kept_signal, signal_by_key, plain_signal, renamed_signal,
-    duplicate_flow, retried_child, no_children, progress, no_progress, failing_sibling, stop, long_replay)}
+    several_waits, waiting_again, kept_signal, signal_by_key, missed_signal, plain_signal, renamed_signal,
+    duplicate_flow, retried_child, no_children, long_list, progress, no_progress, failing_sibling, stop, long_replay,
+    named_group)}

@@ -1,10 +1,12 @@
 """A Celery application; as a program, the producer."""
+import contextlib
+
 import psycopg
 from celery import Celery
 
 import kombu_queen  # noqa: F401  (an installed package needs no import)
 import pg_queen.celery
-from common import post, request, transactions
+from common import post, request, session_elsewhere, transactions
 
 app = Celery(broker="queen://")
 app.conf.update(broker_connection_retry_on_startup=True)
@@ -33,8 +35,27 @@ def send(queue, message, max_attempts=None, **options):
     step.apply_async()
 
 
+def send_elsewhere(row, statement, commit):
+    if "-atomic" not in row["message"]["name"]:
+        with session_elsewhere(statement, commit) as session, pg_queen.celery.using(session):
+            return send(row["queue"], row["message"])
+    from django import conf, db
+    from django.db import transaction
+
+    if not conf.settings.configured:
+        conf.settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres"}})
+    with contextlib.suppress(db.IntegrityError), transaction.atomic():
+        db.connection.cursor().execute(statement)
+        send(row["queue"], row["message"])
+        transaction.set_rollback(not commit)
+    db.connection.close()
+
+
 def produce():
-    for rows, commit in transactions():
+    for rows, commit, elsewhere in transactions():
+        if elsewhere:
+            send_elsewhere(rows[0], elsewhere, commit)
+            continue
         with psycopg.connect(prepare_threshold=None) as conn, pg_queen.celery.using(conn):
             for row in rows:
                 send(row["queue"], row["message"], **row["options"])

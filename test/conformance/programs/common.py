@@ -1,4 +1,5 @@
 """What the subjects in Python share: how they talk to the harness."""
+import contextlib
 import contextvars
 import ctypes
 import json
@@ -11,6 +12,7 @@ from urllib.parse import urlsplit
 
 QUEUES = os.environ.get("QUEUES", "jobs").split(",")
 RULES = os.environ.get("RULES", "").split()
+APPLICATION = {"application": name} if (name := os.environ.get("APPLICATION")) else {}
 SERVICE = urlsplit(os.environ["WORK_URL"])
 
 tenant = contextvars.ContextVar("tenant", default=None)
@@ -26,8 +28,21 @@ def transactions():
     """Yields what the harness wants sent, and tells it when that is done."""
     for line in sys.stdin:
         request = json.loads(line)
-        yield request["rows"], request["commit"]
+        yield request["rows"], request["commit"], request["elsewhere"]
         print(flush=True)
+
+
+@contextlib.contextmanager
+def session_elsewhere(statement, commit, queen_url=None):
+    """A session of SQLAlchemy that writes to another database, which is its default one unless queen's is given."""
+    from sqlalchemy import create_engine, exc, orm, pool, text  # slow, and most scenarios do without
+
+    data = create_engine("postgresql:///postgres", poolclass=pool.NullPool)
+    default = create_engine(queen_url, poolclass=pool.NullPool) if queen_url else data
+    with orm.Session(default) as session, contextlib.suppress(exc.IntegrityError):
+        session.execute(text(statement), bind_arguments={"bind": data})
+        yield session
+        session.commit() if commit else session.rollback()
 
 
 def is_flow(name):

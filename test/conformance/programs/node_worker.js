@@ -5,7 +5,7 @@ const http = require('node:http');
 const { text } = require('node:stream/consumers');
 const { Worker } = require(process.env.PG_QUEEN);
 
-const { BATCHES, FLOWS, QUEUES, RULES, CONCURRENCY, STOP_TIMEOUT, WORK_URL } = process.env;
+const { APPLICATION, BATCHES, FLOWS, QUEUES, RULES, CONCURRENCY, STOP_TIMEOUT, WORK_URL } = process.env;
 const tenant = new AsyncLocalStorage();
 
 function parse(message) {
@@ -81,7 +81,10 @@ async function handleMessages(messages, signal) {
   }
 }
 
-const worker = new Worker(CONCURRENCY ? { concurrency: Number(CONCURRENCY), stopTimeout: STOP_TIMEOUT * 1000 } : {});
+const worker = new Worker({
+  ...(CONCURRENCY && { concurrency: Number(CONCURRENCY), stopTimeout: STOP_TIMEOUT * 1000 }),
+  ...(APPLICATION && { application: APPLICATION }),
+});
 if (BATCHES) {
   for (const queue of QUEUES.split(',')) worker.workBatch(queue, handleJobs, { batchSize: 10, parse });
   worker.consumeBatch('events', handleMessages, { group: 'billing', batchSize: 10, parse });

@@ -1,6 +1,7 @@
 """Coroutines for `pg-queen work`; as a program, the producer."""
 import asyncio
 import contextlib
+import os
 
 import psycopg
 
@@ -32,8 +33,25 @@ async def deliver(job):
         writer.close()
 
 
+async def send_elsewhere(row, statement, commit):
+    from sqlalchemy import exc, pool, text
+    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+    # SQLAlchemy 1.4 has only asyncpg, whose prepared statements a pooler loses.
+    queen, data = (create_async_engine(f"postgresql+asyncpg://:{os.environ['SERVER_PORT']}/{name}",
+                                       poolclass=pool.NullPool) for name in ("", "postgres"))
+    with contextlib.suppress(exc.IntegrityError):
+        async with AsyncSession(queen) as session:
+            await session.execute(text(statement), bind_arguments={"bind": data.sync_engine})
+            await pg_queen.aio.enqueue(session, row["queue"], row["message"])
+            await (session.commit() if commit else session.rollback())
+
+
 async def produce():
-    for rows, commit in transactions():
+    for rows, commit, elsewhere in transactions():
+        if elsewhere:
+            await send_elsewhere(rows[0], elsewhere, commit)
+            continue
         async with await psycopg.AsyncConnection.connect(prepare_threshold=None) as conn:
             for row in rows:
                 if row["partition"]:

@@ -1,9 +1,9 @@
 """Handlers of batches for `pg-queen work`; as a program, the producer."""
 import pg_queen
-from common import QUEUES, decode, tenant
+from common import APPLICATION, QUEUES, decode, tenant
 from python_threads import add_rules, handle, produce
 
-app = pg_queen.App()
+app = pg_queen.App(**APPLICATION)
 outcomes = {}   # a log's batch that fails is tried again singly, to find the cause, within the same attempt
 
 

@@ -2,7 +2,7 @@
 import psycopg
 
 import pg_queen
-from common import QUEUES, RULES, decode, is_flow, post, request, transactions
+from common import APPLICATION, QUEUES, RULES, decode, is_flow, post, request, session_elsewhere, transactions
 
 
 def obey(response):
@@ -33,7 +33,7 @@ def handle(job):
 
 
 def make_app(handler):
-    app = pg_queen.App()
+    app = pg_queen.App(**APPLICATION)
     for queue in QUEUES:
         app.work(queue, decode=decode)(handler)
     app.consume("events", group="billing", decode=decode)(handler)
@@ -47,7 +47,11 @@ def add_rules(app):
 
 
 def produce():
-    for rows, commit in transactions():
+    for rows, commit, elsewhere in transactions():
+        if elsewhere:
+            with session_elsewhere(elsewhere, commit, "postgresql://") as session:
+                pg_queen.enqueue(session, rows[0]["queue"], rows[0]["message"])
+            continue
         with psycopg.connect(prepare_threshold=None) as conn:
             for row in rows:
                 if row["partition"]:

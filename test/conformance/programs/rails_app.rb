@@ -21,6 +21,7 @@ class App < Rails::Application
   config.active_job.queue_adapter = :queen
   rule = { class: "PostJob", args: [{ "name" => "rule" }], queue: "idle3", cron: "0 0 29 2 *" }
   config.queen.recurring = ENV["RULES"].split.to_h { |name| [name, rule] } unless ENV.fetch("RULES", "").empty?
+  config.queen.application = ENV["APPLICATION"] if ENV["APPLICATION"].present?
 end
 App.initialize!
 
@@ -101,10 +102,15 @@ end
 
 load File.expand_path("../../exe/queen-jobs", $LOAD_PATH.resolve_feature_path("queen").last) if ARGV.shift == "work"
 
-$stdout.sync = true
-$stdin.each_line do |line|
-  request = JSON.parse(line)
-  ActiveRecord::Base.transaction do
+class Elsewhere < ActiveRecord::Base
+  self.abstract_class = true
+  establish_connection "postgresql:///postgres?prepared_statements=false"
+end
+
+def produce(request)
+  model = request["elsewhere"] ? Elsewhere : ActiveRecord::Base
+  model.transaction do
+    model.connection.execute(request["elsewhere"]) if request["elsewhere"]
     request["rows"].each do |row|
       queue, message, partition, options = row.values_at("queue", "message", "partition", "options")
       if partition
@@ -116,6 +122,13 @@ $stdin.each_line do |line|
     end
     raise ActiveRecord::Rollback unless request["commit"]
   end
-  ActiveRecord::Base.connection_pool.disconnect!
+rescue ActiveRecord::RecordNotUnique
+  raise unless request["elsewhere"]
+end
+
+$stdout.sync = true
+$stdin.each_line do |line|
+  produce(JSON.parse(line))
+  [ActiveRecord::Base, Elsewhere].each { _1.connection_pool.disconnect! }
   puts
 end

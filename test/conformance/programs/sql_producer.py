@@ -6,7 +6,7 @@ from psycopg2.extras import Json
 
 from common import transactions
 
-for rows, commit in transactions():
+for rows, commit, _ in transactions():
     with contextlib.closing(psycopg2.connect("")) as conn, conn.cursor() as cursor:
         for row in rows:
             if row["partition"]:

@@ -179,15 +179,29 @@ BEGIN
     END IF;
 END $$;
 
-CREATE FUNCTION handlers.webhook(event jsonb) RETURNS text
-RETURN queen.signal_job(event ->> 'queue', (event ->> 'id')::uuid, event ->> 'name', nullif(event -> 'value', 'null'),
-                        jsonb_build_object('keep', event -> 'keep'));
+CREATE FUNCTION handlers.settle(job queen.delivery) RETURNS void LANGUAGE sql AS $$
+    SELECT book(job.message ->> 0, 'settle'), queen.complete(job.message_id, job.receipt);
+$$;
+
+CREATE FUNCTION handlers.webhook(event jsonb) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    value jsonb := nullif(event -> 'value', 'null');
+    options jsonb := jsonb_strip_nulls(jsonb_build_object('keep', event -> 'keep', 'missing_ok', nullif(event -> 'missing_ok', 'false')));
+BEGIN
+    RETURN CASE WHEN event ->> 'key' IS NULL THEN queen.signal_job(event ->> 'queue', (event ->> 'id')::uuid, event ->> 'name', value, options)
+        ELSE queen.signal_by_key(event ->> 'queue', event ->> 'key', event ->> 'name', value, options) END;
+EXCEPTION WHEN undefined_object THEN
+    RETURN 'refused';
+END $$;
+
+CREATE FUNCTION handlers.forget(message jsonb) RETURNS integer
+RETURN queen.forget_failure(message ->> 0, (message ->> 1)::uuid, message ->> 2);
+
+CREATE FUNCTION handlers.count_steps(message jsonb) RETURNS bigint
+RETURN (SELECT count(*) FROM queen.list_steps(message ->> 0, (message ->> 1)::uuid));
 
 CREATE FUNCTION handlers.place_order(message jsonb) RETURNS uuid
 RETURN queen.enqueue('approval', message, dedup_key => message ->> 0);
-
-CREATE FUNCTION handlers.approve_order(message jsonb) RETURNS text
-RETURN queen.signal_by_key('approval', message ->> 0, 'approval', '"ann"', '{"missing_ok": true}');
 
 CREATE FUNCTION handlers.place_flow(message jsonb) RETURNS bigint
 RETURN (SELECT count(*) FROM queen.enqueue_flow(jsonb_build_array(

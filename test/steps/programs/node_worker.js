@@ -188,9 +188,29 @@ worker.work('part', async (job, client) => {
   if (!await isUp(job.message, 'part')) job.fail('a bad part');
 }, { transaction: pool });
 
-worker.work('webhook', ({ message: { queue, id, name, value, keep } }) => queen.signalJob(queue, id, name, value ?? undefined, { keep, missingOk: true }));
+const onCode = (code, answer) => (error) => (error.code === code ? answer() : Promise.reject(error));
+
+async function settle(job) {
+  const client = await pool.connect();
+  try {
+    await client.query('BEGIN');
+    await book(job.message, 'settle', client);
+    await call(job.message, 'work');
+    const outcome = await job.complete(client, 'settled').then(() => 'completed', onCode('QN001', () => job.signal.reason.kind));
+    await client.query('COMMIT').catch(onCode('23514', () => {}));
+    await call(job.message, 'outcome', outcome);
+  } finally {
+    client.release(true);
+  }
+}
+worker.work('settle', settle).work('settle_late', settle);
+
+worker.work('webhook', ({ message: { queue, id, key, name, value, keep, missing_ok: missingOk } }) => (
+  queen[key ? 'signalByKey' : 'signalJob'](queue, key ?? id ?? undefined, name, value ?? undefined, { keep, ...(missingOk && { missingOk }) })
+    .catch(onCode('42704', () => 'refused'))));
+worker.work('forget', ({ message }) => queen.forgetFailure(...message));
+worker.work('count_steps', async ({ message }) => (await queen.listSteps(...message)).length);
 worker.work('place_order', ({ message }) => queen.enqueue('approval', message, { dedupKey: message }));
-worker.work('approve_order', ({ message }) => queen.signalByKey('approval', message, 'approval', 'ann', { missingOk: true }));
 worker.work('place_flow', ({ message }) => queen.enqueueFlow([
   { queue: 'part', message, name: 'part' },
   { queue: 'checkout', message, needs: ['part'], dedupKey: message },

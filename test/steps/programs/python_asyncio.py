@@ -9,6 +9,7 @@ import uuid
 from functools import partial
 
 from sqlalchemy import func, select, text
+from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
 import pg_queen.aio
@@ -236,20 +237,47 @@ async def part(job, session):
     await book(job.message, "part", session)
 
 
+@app.work("settle")
+@app.work("settle_late")
+async def settle(job):
+    async def work():
+        outcome = "lost"
+        with contextlib.suppress(IntegrityError):
+            async with Session.begin() as session:
+                await book(job.message, "settle", session)
+                await call(job.message, "work")
+                with contextlib.suppress(pg_queen.Lost):
+                    await job.complete_async(session, "settled")
+                    outcome = "completed"
+        await call(job.message, "outcome", outcome)
+
+    await asyncio.shield(work())    # a lost lease cancels the handler
+
+
 @app.work("webhook", transaction=Session)
 async def webhook(job, session):
     it = job.message
-    return await pg_queen.aio.signal_job(session, it["queue"], it["id"], it["name"], it["value"], keep=it["keep"])
+    signal = pg_queen.aio.signal_by_key if it["key"] else pg_queen.aio.signal_job
+    try:
+        return await signal(session, it["queue"], it["key"] or it["id"], it["name"], it["value"], keep=it["keep"],
+                            **({"missing_ok": True} if it["missing_ok"] else {}))
+    except pg_queen.NoSuchJob:
+        return "refused"
+
+
+@app.work("forget", transaction=Session)
+async def forget(job, session):
+    return await pg_queen.aio.forget_failure(session, *job.message)
+
+
+@app.work("count_steps", transaction=Session)
+async def count_steps(job, session):
+    return len(await pg_queen.aio.list_steps(session, *job.message))
 
 
 @app.work("place_order", transaction=Session)
 async def place_order(job, session):
     await pg_queen.aio.enqueue(session, "approval", job.message, dedup_key=job.message)
-
-
-@app.work("approve_order", transaction=Session)
-async def approve_order(job, session):
-    return await pg_queen.aio.signal_by_key(session, "approval", job.message, "approval", "ann", missing_ok=True)
 
 
 @app.work("place_flow", transaction=Session)

@@ -8,6 +8,7 @@ import uuid
 from functools import partial
 
 from sqlalchemy import create_engine, func, select, text
+from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import sessionmaker
 
 import pg_queen
@@ -216,20 +217,36 @@ def part(job, session):
     book(job.message, "part", session)
 
 
+@app.work("settle")
+@app.work("settle_late")
+def settle(job):
+    outcome = "lost"
+    with contextlib.suppress(IntegrityError), Session.begin() as session, contextlib.suppress(pg_queen.Lost):
+        book(job.message, "settle", session)
+        call(job.message, "work")
+        job.complete(session, "settled")
+        outcome = "completed"
+    call(job.message, "outcome", outcome)
+
+
 @app.work("webhook", transaction=Session)
 def webhook(job, session):
     it = job.message
-    return pg_queen.signal_job(session, it["queue"], it["id"], it["name"], it["value"], keep=it["keep"])
+    signal = pg_queen.signal_by_key if it["key"] else pg_queen.signal_job
+    try:
+        return signal(session, it["queue"], it["key"] or it["id"], it["name"], it["value"], keep=it["keep"],
+                      **({"missing_ok": True} if it["missing_ok"] else {}))
+    except pg_queen.NoSuchJob:
+        return "refused"
+
+
+app.work("forget", transaction=Session)(lambda job, session: pg_queen.forget_failure(session, *job.message))
+app.work("count_steps", transaction=Session)(lambda job, session: len(pg_queen.list_steps(session, *job.message)))
 
 
 @app.work("place_order", transaction=Session)
 def place_order(job, session):
     pg_queen.enqueue(session, "approval", job.message, dedup_key=job.message)
-
-
-@app.work("approve_order", transaction=Session)
-def approve_order(job, session):
-    return pg_queen.signal_by_key(session, "approval", job.message, "approval", "ann", missing_ok=True)
 
 
 @app.work("place_flow", transaction=Session)

@@ -16,6 +16,7 @@ class App < Rails::Application
   config.logger = Logger.new($stderr)
   config.log_level = :warn
   config.active_job.queue_adapter = :queen
+  config.queen.cancel_grace = 3600 # a job that has lost its lease still reports that
 end
 App.initialize!
 
@@ -219,22 +220,46 @@ class PartJob < ApplicationJob
   end
 end
 
-class WebhookJob < ApplicationJob
-  queen_options keep_result: true
-
-  def perform(event)
-    Queen.signal_job(*event.values_at("queue", "id", "name", "value"), keep: event["keep"], missing_ok: true)
+class SettleJob < ApplicationJob
+  def perform(order)
+    outcome = "lost"
+    suppress(ActiveRecord::StatementInvalid) do
+      ActiveRecord::Base.transaction do
+        book(order, "settle") && call(order, "work")
+        suppress(Queen::Lost) { queen.complete!("settled").then { outcome = "completed" } }
+      end
+    end
+    call(order, "outcome", outcome)
   end
+end
+
+class SettleLateJob < SettleJob; end
+
+class AnsweringJob < ApplicationJob
+  queen_options keep_result: true
+end
+
+class WebhookJob < AnsweringJob
+  def perform(event)
+    options = event.symbolize_keys.slice(:keep, :missing_ok).compact_blank
+    return ApprovalJob.signal_by_key(*event.values_at("key", "name", "value"), **options) if event["key"]
+
+    Queen.signal_job(*event.values_at("queue", "id", "name", "value"), options)
+  rescue ActiveRecord::StatementInvalid => e
+    e.cause.is_a?(PG::UndefinedObject) ? "refused" : raise
+  end
+end
+
+class ForgetJob < AnsweringJob
+  def perform(arguments) = Queen.forget_failure(*arguments)
+end
+
+class CountStepsJob < AnsweringJob
+  def perform(arguments) = Queen.list_steps(*arguments).size
 end
 
 class PlaceOrderJob < ApplicationJob
   def perform(order) = ApprovalJob.set(dedup_key: order).perform_later(order)
-end
-
-class ApproveOrderJob < ApplicationJob
-  queen_options keep_result: true
-
-  def perform(order) = ApprovalJob.signal_by_key(order, :approval, "ann", missing_ok: true)
 end
 
 class PlaceFlowJob < ApplicationJob

@@ -6,11 +6,11 @@ import itertools
 import json
 import uuid
 
-from django.db import connection, transaction
+from django.db import IntegrityError, connection, transaction
 from django.tasks import task
 
-from pg_queen import Fail
-from pg_queen.django import current_job, enqueue_flow, exactly_once, new_job, signal_by_key, signal_job
+from pg_queen import Fail, Lost, NoSuchJob, forget_failure
+from pg_queen.django import current_job, enqueue_flow, exactly_once, list_steps, new_job, signal_by_key, signal_job
 
 DAY = 86400
 
@@ -218,18 +218,43 @@ def part(order):
 
 
 @task
+def settle(order):
+    outcome = "lost"
+    with contextlib.suppress(IntegrityError), transaction.atomic(), contextlib.suppress(Lost):
+        book(order, "settle")
+        call(order, "work")
+        current_job().complete(connection, "settled")
+        outcome = "completed"
+    call(order, "outcome", outcome)
+
+
+settle_late = settle
+
+
+@task
 def webhook(it):
-    return signal_job(f"{it['queue']}:{it['id']}", it["name"], it["value"], keep=it["keep"])
+    options = {"keep": it["keep"], **({"missing_ok": True} if it["missing_ok"] else {})}
+    try:
+        if it["key"]:
+            return signal_by_key(approval, it["key"], it["name"], it["value"], **options)
+        return signal_job(f"{it['queue']}:{it['id']}", it["name"], it["value"], **options)
+    except NoSuchJob:
+        return "refused"
+
+
+@task
+def forget(it):
+    return forget_failure(connection, *it)
+
+
+@task
+def count_steps(it):
+    return len(list_steps(":".join(it)))
 
 
 @task
 def place_order(order):
     approval.using(dedup_key=order).enqueue(order)
-
-
-@task
-def approve_order(order):
-    return signal_by_key(approval, order, "approval", "ann", missing_ok=True)
 
 
 @task
