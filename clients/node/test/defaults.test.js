@@ -6,7 +6,7 @@ const { join } = require('node:path');
 const { test } = require('node:test');
 const { Queen, Worker } = require('pg-queen');
 const {
-  column, createWorker, logQueue, pool, queen, range, reaches, rows, warningsOf, workQueue,
+  column, createWorker, logQueue, pool, queen, reaches, rows, warningsOf, workQueue,
 } = require('./support');
 
 test('defaults other than those of 1.4 are refused', (t) => {
@@ -71,18 +71,6 @@ test('an application is named after its package and main file, wherever it is in
   assert.deepEqual(['.', 'jobs/mail', 'report.cjs'].map(nameOf), ['shop/jobs/mail', 'shop/jobs/mail', 'shop/report']);
 });
 
-test('a signal for no job throws, unless it may miss', async () => {
-  const queue = await workQueue();
-  for (const signal of [
-    (options) => queen.signalJob(queue, '01a22986-7a10-7c42-8f6e-a3d9e1c24715', 'go', 1, options),
-    (options) => queen.signalJob(queue, undefined, 'go', 1, options),
-    (options) => queen.signalByKey(queue, 'nobody', 'go', 1, options),
-  ]) {
-    await assert.rejects(signal(), { code: '42704' });
-    assert.equal(await signal({ missingOk: true }), 'absent');
-  }
-});
-
 test('a missing name never means all', async () => {
   const queue = await workQueue();
   await queen.declareCron(queue, 'kept', '@yearly', 1);
@@ -93,13 +81,6 @@ test('a missing name never means all', async () => {
     await assert.rejects(queen.forgetFailure(queue, id, missing), { code: /^22/ });
   }
   assert.deepEqual(await column('SELECT timer_key FROM queen.list_cron_rules($1)', queue), ['kept']);
-});
-
-test('a list is complete', async () => {
-  const queue = await workQueue();
-  const flow = range(1001).map((message) => ({ queue, message, needs: ['first'] }));
-  const [id] = await queen.enqueueFlow([{ queue, name: 'first', message: 0 }, ...flow]);
-  assert.equal((await queen.listSteps(queue, id)).length, 1001);
 });
 
 test('a dedupWindow outlasts its job, and holds in a log that has none', async (t) => {

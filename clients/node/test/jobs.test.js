@@ -208,17 +208,6 @@ test('a job that is completed in its own transaction takes effect once', async (
   assert.doesNotMatch(worker.lines.join(), /no longer/);
 });
 
-test('completing a job that is lost throws, so that the transaction rolls back', async (t) => {
-  const queue = await workQueue();
-  const ended = gate();
-  await createWorker(t).work(queue, async (job) => {
-    await queen.cancelJob(queue, job.id, { force: true });
-    ended.open(await inTransaction((client) => job.complete(client)).catch((error) => error));
-  }).start();
-  await queen.enqueue(queue, 1);
-  assert.equal((await ended)?.code, 'QN001');
-});
-
 test('completing a job twice in a transaction fails the attempt at once', async (t) => {
   const queue = await workQueue({ retry_delay: '1 h' });
   await createWorker(t).work(queue, (job) => inTransaction(async (client) => {

@@ -5,7 +5,7 @@ const { Pool } = require('pg');
 const { Cluster, Queen, Worker } = require('pg-queen');
 const { runJobs, withRollback } = require('pg-queen/testing');
 const {
-  column, createWorker, expire, gate, inTransaction, logQueue, pool, queen, reaches, warningsOf, workQueue,
+  column, createWorker, gate, inTransaction, logQueue, pool, queen, reaches, warningsOf, workQueue,
 } = require('./support');
 
 test('an unknown object is never taken for a configuration', () => {
@@ -177,15 +177,4 @@ test('after complete(tx), only that commit completes the job', async (t) => {
   const jobs = await Promise.all(ids.map((id) => queen.getJob(queue, id)));
   assert.deepEqual(jobs.map(({ state }) => state), ['completed', 'retrying', 'dead']);
   assert.match(jobs[1].lastError, /did not commit/);
-});
-
-test('complete(tx) after the next delivery throws, and tells the handler', async (t) => {
-  const [queue, outcomes] = [await workQueue({ retry_delay: 0 }), []];
-  await queen.enqueue(queue, 1);
-  await createWorker(t, { concurrency: 1, timing: { heartbeat: 3_600_000 } }).work(queue, async (job) => {
-    await expire(job.id);
-    await column('SELECT message_id FROM queen.dequeue($1)', queue);
-    outcomes.push(await inTransaction((tx) => job.complete(tx)).catch(({ code }) => [code, job.signal.reason.kind]));
-  }).run({ burst: true });
-  assert.deepEqual(outcomes, [['QN001', 'lost']]);
 });

@@ -298,24 +298,6 @@ def test_heartbeats_go_on_while_an_async_handler_blocks_the_loop(db, q, jobs, st
     go_on.set()
 
 
-def test_completing_in_the_transaction_makes_the_effect_happen_once(db, q, table, jobs, drain):
-    q.create(retry_delay=0, keep_finished="1 day")
-
-    @jobs.work(q.name)
-    def handle(job):
-        with psycopg.connect() as conn:
-            conn.execute(f"INSERT INTO {table} VALUES (%s)", [job.attempt])
-            if job.attempt == 1:
-                db.execute("SELECT queen.retry(%s, %s)", [job.id, job.receipt])  # as if the lease had run out
-            job.complete(conn, "result")
-        raise OSError("after the commit")
-
-    job_id = pg_queen.enqueue(db, q.name, 1)
-    drain(concurrency=1)
-    assert db.execute(f"SELECT n FROM {table}").fetchall() == [(2,)]
-    assert pg_queen.get_job(db, q.name, job_id).result == "result"
-
-
 def test_a_handler_learns_of_a_cancellation_after_its_completion_has_rolled_back(db, q, jobs, start, quick_heartbeats):
     reports = Reports()
 

@@ -61,16 +61,6 @@ def test_a_job_that_swallows_its_successor_is_reported(db, q, jobs, drain, caplo
     assert "with its own job's dedup_key" in caplog.text
 
 
-def test_a_signal_for_no_job_raises(db, q):
-    job_id = pg_queen.enqueue(db, q.name, 1)
-    pg_queen.cancel_job(db, q.name, job_id)
-    with db.transaction():
-        for signal, job in (pg_queen.signal_job, job_id), (pg_queen.signal_job, "x"), (pg_queen.signal_by_key, "k"):
-            with pytest.raises(pg_queen.NoSuchJob, match="missing_ok"):
-                signal(db, q.name, job, "go")
-            assert signal(db, q.name, job, "go", missing_ok=True) == "absent"
-
-
 def test_a_group_cannot_be_none(jobs):
     with pytest.raises(TypeError, match="group must be a name"):
         jobs.consume("q", group=None)

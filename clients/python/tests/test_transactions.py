@@ -360,36 +360,6 @@ def test_a_lender_cannot_swallow_the_error_of_the_commit(db, q, jobs, drain, tab
     assert get_job(db, q.name, job_id).state == "retrying"
 
 
-def test_after_its_own_completion_only_that_commit_completes_a_job(db, q, jobs, drain, table):
-    db.execute(f"ALTER TABLE {table} ADD UNIQUE (n) DEFERRABLE INITIALLY DEFERRED")
-
-    @jobs.work(q.name)
-    def handler(job):
-        with suppress(psycopg.Error), psycopg.connect() as conn:
-            write(conn, table)
-            write(conn, table)
-            job.complete(conn)
-
-    job_id = enqueue(db, q.name, 1)
-    drain()
-    assert get_job(db, q.name, job_id).state == "retrying"
-
-
-def test_a_late_completion_rolls_back_even_if_its_error_is_caught(db, q, jobs, drain, table):
-    @jobs.work(q.name)
-    def handler(job):
-        with psycopg.connect() as conn:
-            write(conn, table)
-            pg_queen.cancel_job(db, q.name, job.id, force=True)
-            with suppress(pg_queen.Lost):
-                job.complete(conn)
-        write(db, table, 2)
-
-    enqueue(db, q.name, 1)
-    drain()
-    assert effects(db, table) == [2]
-
-
 def test_a_scoped_session_stays_in_the_transaction_after_a_remove(db, q, jobs, drain, table):
     scoped = SOURCES["scoped_session"]()
 

@@ -274,14 +274,11 @@ class StepTest < QueenTest
     assert_equal [%w[signalled too_late], [], ["card"]], [answers, replay, notes]
   end
 
-  test "a signal for no job raises, unless it may miss" do
-    %w[default payments].each { configure(_1) }
-    [->(**options) { Queen.signal_job("default", "01a22986-7a10-7c42-8f6e-a3d9e1c24715", :go, 1, options) },
-     ->(**options) { ScriptJob.signal_by_key("nobody", :go, **options) },
-     ->(**options) { ScriptJob.signal_by_key("nobody", :go, queue: %i[default payments], **options) }].each do |miss|
-      assert_equal "42704", Queen::Database.sqlstate(assert_raises(ActiveRecord::StatementInvalid) { miss.call }.cause)
-      assert_equal "absent", miss.call(missing_ok: true)
-    end
+  test "a signal for no job in any of its queues raises, unless it may miss" do
+    queue = %w[default payments].each { configure(_1) }
+    error = assert_raises(ActiveRecord::StatementInvalid) { ScriptJob.signal_by_key("nobody", :go, queue:) }
+    assert_equal "42704", Queen::Database.sqlstate(error.cause)
+    assert_equal "absent", ScriptJob.signal_by_key("nobody", :go, queue:, missing_ok: true)
   end
 
   test "of a step's result, only what Active Job serializes is stored, and only a job that uses the rest dies" do

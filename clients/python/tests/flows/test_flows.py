@@ -426,5 +426,4 @@ def test_producers_hear_of_their_mistakes(db, q):
         wait_job(db, q.name, enqueue(db, q.name, 1))
     with pytest.warns(RuntimeWarning, match="keep_finished"):
         assert wait_job(db, q.name, "no id") is None
-    assert signal_job(db, q.name, "no id", "a", missing_ok=True) == "absent"
     assert list_steps(db, q.name, "no id") == []

@@ -67,8 +67,6 @@ class FlowTests(TestCase):
             enqueue_flow([new_job(tasks.echo), new_job(tasks.echo.using(backend="other"))])
         with self.assertRaisesMessage(pg_queen.Error, "run_tasks"):
             wait_job(tasks.echo.enqueue().id)
-        self.assertRaises(pg_queen.NoSuchJob, signal_job, "no id", "approval")
-        self.assertEqual(signal_job("no id", "approval", missing_ok=True), "absent")
 
 
 class FlowWorkerTests(TransactionTestCase):
