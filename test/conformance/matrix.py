@@ -7,6 +7,7 @@ import declaring
 import handling
 import holding
 import isolating
+import resting
 import stopping
 import stream
 import surviving
@@ -23,7 +24,9 @@ SCENARIOS = {scenario.__name__: scenario for scenario in (
     declaring.saved_options, holding.long_work, holding.cancel, isolating.context, isolating.bad_jobs,
     isolating.time_limit, isolating.hung_cancelled, surviving.lease_runs_out, isolating.bad_queue, surviving.blocked,
     surviving.outage, surviving.retry_in_outage, surviving.waiting_send, isolating.locked,
+    resting.blocked_takes_nothing,
 
+    resting.full_rests,
     stopping.stop, stopping.stop_busy, stopping.stop_cancelled, stopping.stop_in_outage, declaring.view,
     isolating.postponed_partition, surviving.killed, handling.consumer_right, declaring.chosen_options,
     stopping.stop_timeout, stopping.stop_once, stopping.stop_deaf, stopping.quiet, holding.crash,

@@ -3,12 +3,14 @@
 Inside tools/with_program.sh and tools/with_server.sh; prints "ok …" and "not ok …". README.md says how it works.
 
 run.py [--pooled] [--quick | --sample N] [--only SCENARIO,…] [--list] [SUBJECT…]
+run.py [--pooled] [--only SCENARIO,…] --command COMMAND [--lacks ABILITY,…]
 run.py --has SUBJECT     whether what the subject needs is installed
 
 --pooled       through pgbouncer in transaction mode
 --quick        the part of "make check"
 --sample       each scenario with N subjects, beyond that part. They are always the same, unless SEED is set
 --list         only prints the scenarios of each subject
+--command      the subject is this worker; --lacks names what it cannot do, as LACKS of subjects.py does
 MESSAGES=300   the length of the stream, for each subject and kind of queue; at least 100
 """
 import argparse
@@ -24,7 +26,7 @@ from pathlib import Path
 import matrix
 from matrix import FIRST, LAST, SCENARIOS
 from servers import Pooler, Postgres
-from subjects import SUBJECTS, available
+from subjects import LACKS, SUBJECTS, Command, available
 from trial import ROLES, Step, Trial
 
 MESSAGES = int(os.environ.get("MESSAGES", 300))
@@ -62,10 +64,17 @@ def parse_arguments() -> argparse.Namespace:
     part.add_argument("--quick", action="store_true")
     part.add_argument("--sample", type=int, choices=range(1, len(SUBJECTS) + 1), metavar="N")
     parser.add_argument("--only", type=lambda text: text.split(","), default=[])
+    parser.add_argument("--command")
+    parser.add_argument("--lacks", type=lambda text: text.split(","), default=[])
     parser.add_argument("subjects", nargs="*")
     arguments = parser.parse_args()
     if unknown := {*arguments.only} - {*SCENARIOS} | {*arguments.subjects} - {*SUBJECTS}:
         parser.error(f"unknown: {' '.join(unknown)}")
+    if unknown := {*arguments.lacks} - {*LACKS}:
+        parser.error(f"unknown abilities: {', '.join(unknown)}; the known ones are: {', '.join(LACKS)}")
+    if arguments.command:
+        SUBJECTS["command"] = Command(arguments.command, arguments.lacks)
+        arguments.subjects.append("command")
     if not arguments.has and not arguments.list and ("QUEEN_SERVER_DATA" not in os.environ or MESSAGES < 100):
         parser.error("it needs a server of its own, and at least 100 messages")
     return arguments

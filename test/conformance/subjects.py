@@ -1,5 +1,6 @@
 """The workers under test: what each needs, how it is started, and what it cannot do."""
 import os
+import shlex
 import shutil
 import subprocess
 import uuid
@@ -38,7 +39,9 @@ LACKS = {
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
     "ending work early": dict.fromkeys(("celery_threads", "celery_solo"), "this pool of Celery's waits for its tasks"),
-    "a witness": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
+    "a witness": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker")
+    | {"program": "no handler can keep it from calling"},
+    "blocking handlers": dict.fromkeys(("program", "celery", "celery_prefork"), "they run in other processes"),
     "a version check": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "being quiet": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "abandoning a handler": {"celery_solo": "the task runs in the worker's main thread"},
@@ -279,6 +282,20 @@ class Php(Subject):
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         return ["/usr/bin/php", f"{settings.version.tree()}/examples/php/worker.php", *settings.work_queues], {}
+
+
+class Command(Subject):
+    """A worker from outside this project, which takes its settings from the environment."""
+    in_debian = False
+
+    def __init__(self, command: str, lacks: list[str]) -> None:
+        super().__init__("command", command)
+        for ability in lacks:
+            LACKS[ability][self.name] = "as --lacks says"
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        # it runs in a directory of its own
+        return [os.path.abspath(word) if word.startswith("./") else word for word in shlex.split(self.title)], {}
 
 
 SHIPPED = ["program", "python", "django", "celery", "node", "activejob"]
