@@ -66,8 +66,7 @@ SourceLimits::read(Jsonb *given, int64 batch_size)
 SourceLimit *
 SourceLimits::of(const SetMember *member)
 {
-	return find_limit(this, {member->queue.data, (Size) member->queue.size},
-					  {member->group.data, (Size) member->group.size});
+	return find_limit(this, name_view(member->queue), name_view(member->group));
 }
 
 bool

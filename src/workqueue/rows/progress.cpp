@@ -92,14 +92,14 @@ interruptions_of(const MessageRow *row)
 	/* each one is an uncounted delivery, so most jobs need no look at their headers */
 	if (row->returns.uncounted == 0)
 		return 0;
-	return (int32) std::clamp(progress_number(jsonb_member(headers_of_row(row), interruptions_header)), 0.0, 1e9);
+	return (int32) std::clamp(progress_number(jsonb_member(message_row_headers(row), interruptions_header)), 0.0, 1e9);
 }
 
 void
 interruptions_add(MessageRow *row)
 {
 	row->values[message_col_headers] = JsonbPGetDatum(
-		jsonb_with(headers_of_row(row), interruptions_header, psprintf("%d", interruptions_of(row) + 1)));
+		jsonb_with(message_row_headers(row), interruptions_header, psprintf("%d", interruptions_of(row) + 1)));
 	row->nulls[message_col_headers] = false;
 }
 
@@ -108,7 +108,7 @@ interruptions_forget(MessageRow *row)
 {
 	if (interruptions_of(row) == 0)
 		return false;
-	row->values[message_col_headers] = JsonbPGetDatum(jsonb_without(headers_of_row(row), interruptions_header));
+	row->values[message_col_headers] = JsonbPGetDatum(jsonb_without(message_row_headers(row), interruptions_header));
 	return true;
 }
 
