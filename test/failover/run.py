@@ -2,7 +2,9 @@
 """Fails over to a standby that has each handler's lease, but only some of the handlers' commits, with each library.
 Inside tools/with_server.sh; prints "ok …" and "not ok …".
 
-run.py [--pooled] [LANGUAGE…]
+run.py [--pooled] [--synchronous] [LANGUAGE…]
+
+--synchronous  commits wait for another standby than the one that is promoted, so the leases survive
 
 A handler in programs/ calls the harness before and after its first commit, and is held up at both points.
 """
@@ -110,7 +112,7 @@ def lets_workers_in(t: Trial) -> bool:
     return subprocess.run(command, env=t.environment, capture_output=True).returncode == 0
 
 
-def finish(t: Trial) -> None:
+def finish(t: Trial, keeps_leases: bool) -> None:
     t.disconnect()
     t.wait_for("the handlers can connect", lambda: lets_workers_in(t))
     t.check(not t.sql("""SELECT 1 FROM bookings WHERE "order" LIKE 'lost%'"""), "the standby lacks the last commits")
@@ -122,8 +124,10 @@ def finish(t: Trial) -> None:
         title, expected = CASES[case]
         booked = [what for what, in t.sql('SELECT what FROM bookings WHERE "order" = %s ORDER BY id', order)]
         attempts = t.attempts([f"{order} before"]).popitem()[1]
-        # A second commit is refused, which the handler may meet as an error.
-        allowed = [["1"]] if fate == "kept" else [["1", "1"], ["1", "2"]][:len(expected)]
+        if keeps_leases:    # a second commit is refused, which the handler may meet as an error
+            allowed = [["1"]] if fate == "kept" else [["1", "1"], ["1", "2"]][:len(expected)]
+        else:               # a replay may skip the step that calls the harness
+            allowed = [["1", "1"], ["1"]] if fate == "kept" else [["1", "1"]]
         is_right = booked == expected and attempts in allowed
         t.failures += not is_right
         t.say("ok" if is_right else "not ok", f"{title} takes effect once if its commit is {fate}"
@@ -142,8 +146,19 @@ def fail_over(server: Postgres, lose: Callable[[], object]) -> None:
     server.stop("immediate")
     os.rename(server.data, f"{server.data}.old")
     os.rename(standby, server.data)
+    server.settings += ("synchronous_standby_names=",)
     server.start()
     server.pg_ctl("promote")
+
+
+def start_receiver(server: Postgres) -> "subprocess.Popen[bytes]":
+    """It stands for the synchronous standby, and ends with the primary."""
+    server.stop()
+    server.settings += ("synchronous_standby_names=pg_receivewal",)
+    server.start()
+    subprocess.run([AS_USER, "mkdir", wal := f"{server.data}.wal"], cwd="/", check=True)
+    return subprocess.Popen([AS_USER, "pg_receivewal", "-h", os.environ["PGHOST"], "-p", str(server.port), "-U",
+                             "postgres", "-D", wal, "--synchronous", "--no-loop"], cwd="/", stderr=subprocess.DEVNULL)
 
 
 def main() -> None:
@@ -158,6 +173,7 @@ def main() -> None:
 
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--pooled", action="store_true")
+    parser.add_argument("--synchronous", action="store_true")
     parser.add_argument("languages", nargs="*", default=list(LANGUAGES))
     arguments = parser.parse_args()
     if {*arguments.languages} - {*LANGUAGES} or "QUEEN_SERVER_DATA" not in os.environ:
@@ -167,6 +183,8 @@ def main() -> None:
         signal.signal(number, interrupt)
     with tempfile.TemporaryDirectory(prefix="queen.") as directory, contextlib.ExitStack() as cleanup:
         server = Postgres(f"max_worker_processes={16 + 2 * len(LANGUAGES)}", "queen.flush_timeout=10min")
+        if arguments.synchronous:
+            cleanup.callback(start_receiver(server).kill)
         server.create_roles(ROLES)
         port = server.port
         if arguments.pooled:
@@ -175,11 +193,11 @@ def main() -> None:
             port = pooler.port
         for subject in available(arguments.languages, LANGUAGES):
             trials.append(Trial(subject, Path(directory), server.port, port))
-            trials[-1].scenario = "pooled" if arguments.pooled else ""
+            trials[-1].scenario = " ".join(flag for flag in ("pooled", "synchronous") if getattr(arguments, flag))
             cleanup.callback(trials[-1].close)
         each(begin)
         fail_over(server, lambda: each(lambda t: commit(t, "lost")))
-        each(finish)
+        each(lambda t: finish(t, arguments.synchronous))
     sys.exit(any(trial.failures for trial in trials))
 
 

@@ -146,7 +146,10 @@ suite_mixed_hour() { tools/with_server.sh test/mixed_hour/run.py; }
 suite_short_day() { served test/bad_day/run.py --short --jobs 500 --keep "$out/short_day"; }
 suite_upgrade_day() { served test/bad_day/run.py --upgrade --jobs 4000 --keep "$out/upgrade_day"; }
 suite_slips() { served test/steps/run.py; }
-suite_failover() { tools/with_server.sh test/failover/run.py && tools/with_server.sh test/failover/run.py --pooled; }
+suite_failover() {
+	tools/with_server.sh test/failover/run.py && tools/with_server.sh test/failover/run.py --synchronous &&
+		tools/with_server.sh test/failover/run.py --synchronous --pooled
+}
 suite_orders() { tools/with_server.sh test/orders/run.py; }
 suite_orders_pooled() { tools/with_server.sh test/orders/run.py --pooled; }
 
