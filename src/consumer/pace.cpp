@@ -78,8 +78,7 @@ Pace::note_reports()
 	times.interval = !was_beat || holding.locked != 0 ? Min(times.interval, holding.interval) : holding.interval;
 	if (holding.held == 0 || times.interval == 0)
 		times.interval = holding.interval;
-	if (was_beat || holding.held == 0)
-		times.beat_at = now + times.interval;
+	times.beat_at = was_beat || holding.held == 0 ? now + times.interval : Min(times.beat_at, now + times.interval);
 	times.locked = (times.locked & ~holding.due) | holding.locked;
 	if (holding.locked != 0)
 		times.retry_at = now + locked_retry;
@@ -90,10 +89,10 @@ Pace::note_reports()
 }
 
 int64
-Pace::bound(int64 timeout, bool is_working) const
+Pace::bound(int64 timeout, bool may_be_done) const
 {
 	if (holding.held == 0)
-		return is_working ? timeout : 0;
+		return may_be_done ? 0 : timeout;
 	/* without a roster, no outcome could end the sleep */
 	if (holding.must_answer || !has_roster)
 		return 0;

@@ -31,8 +31,8 @@ struct Pace
 		return times.alone_until != 0;
 	}
 
-	/* For how long the call may sleep. */
-	int64 bound(int64 timeout, bool is_working) const;
+	/* For how long the call may sleep. may_be_done: the worker must hear at once if it holds nothing. */
+	int64 bound(int64 timeout, bool may_be_done) const;
 
 	/*
 	 * Store the times, and return for how long the worker rests unless an outcome is due. may_be_ready: the call has not

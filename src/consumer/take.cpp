@@ -150,15 +150,15 @@ bool
 may_have_work(WorkerTake *take, SetMember *member)
 {
 	/* shared memory learns only at the commit that a partition, or a place under a limit, is free */
-	const bool has_ended = std::ranges::binary_search(take->reported.queues, member->queue_id);
+	const auto has_ended = [&] { return std::ranges::binary_search(take->reported.queues, member->queue_id); };
 
-	if (has_ended && member->problem == MemberProblem::none && member->known != Known::nothing)
+	if (has_ended() && member->problem == MemberProblem::none && member->known != Known::nothing)
 		return member->work_log != 0 || member->group_id != 0;
 	/* a take is no dearer than a look */
 	if (member->work_log != 0 && member->problem == MemberProblem::none && member->known != Known::nothing)
 		return !member_is_idle(take->set, member);
 	MemoryContextReset(CurrentMemoryContext);
-	return (member_is_ready(take->set, member) || (has_ended && member->group_id != 0)) &&
+	return (member_is_ready(take->set, member) || (has_ended() && (member->group_id != 0 || member->work_log != 0))) &&
 		   member->problem == MemberProblem::none;
 }
 

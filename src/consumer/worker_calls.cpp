@@ -387,8 +387,9 @@ bounded_timeout(const WorkerCall *call, int64 timeout)
 	if (call->is_new || call->is_last || call->worker.stage == WorkerStage::stopped || call->may_be_ready)
 		return 0;
 	if (call->is_paced)
-		timeout =
-			call->pace.bound(timeout, call->worker.stage == WorkerStage::working && !flag_option(call, option_burst));
+		timeout = call->pace.bound(timeout,
+								   flag_option(call, option_burst) ||
+									   (call->worker.stage != WorkerStage::working && call->take.reported.count > 0));
 	if (call->is_paced ? call->pace.holding.must_answer : call->take.reported.has_news)
 		return 0;
 	/* without a roster, the worker cannot end its wait */

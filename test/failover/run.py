@@ -4,7 +4,7 @@ Inside tools/with_server.sh; prints "ok …" and "not ok …".
 
 run.py [--pooled] [--synchronous] [LANGUAGE…]
 
---synchronous  commits wait for another standby than the one that is promoted, so the leases survive
+--synchronous  the deliveries wait for another standby than the one that is promoted, so their leases survive
 
 A handler in programs/ calls the harness before and after its first commit, and is held up at both points.
 """
@@ -16,7 +16,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -146,19 +146,26 @@ def fail_over(server: Postgres, lose: Callable[[], object]) -> None:
     server.stop("immediate")
     os.rename(server.data, f"{server.data}.old")
     os.rename(standby, server.data)
-    server.settings += ("synchronous_standby_names=",)
     server.start()
     server.pg_ctl("promote")
 
 
-def start_receiver(server: Postgres) -> "subprocess.Popen[bytes]":
-    """It stands for the synchronous standby, and ends with the primary."""
-    server.stop()
-    server.settings += ("synchronous_standby_names=pg_receivewal",)
-    server.start()
+@contextlib.contextmanager
+def synchronous_standby(server: Postgres) -> Iterator[None]:
+    def name_standby(name: str) -> None:
+        subprocess.run(["psql", "-Xqo", os.devnull, *address,
+                        "-c", f"ALTER SYSTEM SET synchronous_standby_names = '{name}'",
+                        "-c", "SELECT pg_reload_conf()"], check=True)
+
+    address = ["-h", os.environ["PGHOST"], "-p", str(server.port), "-U", "postgres"]
     subprocess.run([AS_USER, "mkdir", wal := f"{server.data}.wal"], cwd="/", check=True)
-    return subprocess.Popen([AS_USER, "pg_receivewal", "-h", os.environ["PGHOST"], "-p", str(server.port), "-U",
-                             "postgres", "-D", wal, "--synchronous", "--no-loop"], cwd="/", stderr=subprocess.DEVNULL)
+    receiver = subprocess.Popen([AS_USER, "pg_receivewal", *address, "-D", wal, "--synchronous"], cwd="/")
+    name_standby("pg_receivewal")
+    try:
+        yield
+    finally:
+        name_standby("")
+        receiver.kill()
 
 
 def main() -> None:
@@ -183,8 +190,6 @@ def main() -> None:
         signal.signal(number, interrupt)
     with tempfile.TemporaryDirectory(prefix="queen.") as directory, contextlib.ExitStack() as cleanup:
         server = Postgres(f"max_worker_processes={16 + 2 * len(LANGUAGES)}", "queen.flush_timeout=10min")
-        if arguments.synchronous:
-            cleanup.callback(start_receiver(server).kill)
         server.create_roles(ROLES)
         port = server.port
         if arguments.pooled:
@@ -195,7 +200,8 @@ def main() -> None:
             trials.append(Trial(subject, Path(directory), server.port, port))
             trials[-1].scenario = " ".join(flag for flag in ("pooled", "synchronous") if getattr(arguments, flag))
             cleanup.callback(trials[-1].close)
-        each(begin)
+        with synchronous_standby(server) if arguments.synchronous else contextlib.nullcontext():
+            each(begin)
         fail_over(server, lambda: each(lambda t: commit(t, "lost")))
         each(lambda t: finish(t, arguments.synchronous))
     sys.exit(any(trial.failures for trial in trials))

@@ -101,6 +101,11 @@ my $wait = sleeping($worker, 3, [], limits => [ @full, { queue => 'events', grou
 
 sql(q{SELECT queen.push('events', '1', partition => 'p' || i % 3) FROM generate_series(1, 30) i});
 is(join(' ', map { scalar @{ $_->{ids} } } @{ finish_wait($wait)->{deliveries} }), '3 1', 'a call sleeps beside full queues, and a slot takes so many messages of a log');
+$worker = worker('single/g');
+sql(q{SELECT queen.push('single', '1') FROM generate_series(1, 2)});
+@held = taken($worker, 1);
+push @{ $worker->{sources} }, 'unknown';
+is(scalar taken($worker, 1, [ on('complete', @held) ]), 1, 'a partition goes on in the call that ends its lease, also with another list');
 $worker = worker('ahead');
 fill('ahead', 30);
 is(scalar taken($worker, 2, [], ahead => 7, limits => [ { queue => 'ahead', slots => 1 } ]), 8, 'prefetching goes beyond the slots');
@@ -184,6 +189,10 @@ later(31);
 @held = taken($worker, 4, [ on('extend', @suspect) ]);
 is(scalar @held, 1, 'for 30 seconds');
 is(said(step($worker, 3, [ on('extend', @held), @asking ], state => 'stopping')), 'held done', 'a stopping worker need not start one');
+is(said(decode_json(sql(statement($worker, 3, [ on('complete', @held) ], '1 h', state => 'stopping')))), 'done', 'it hears at once of its last outcome');
+$wait = sleeping($worker, 4, [], state => 'stopping');
+report($worker->{id}, undef, { wake => \1 });
+ok(finish_wait($wait), 'and can then sleep until it is told to end');
 
 resume_clock('wall');
 done_testing();

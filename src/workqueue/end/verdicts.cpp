@@ -214,8 +214,9 @@ extend(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker)
 bool
 is_void(const ReceiptReader *reader, const JobVerdict *verdict)
 {
-	return verdict->end != DeliveryEnd::extend && verdict->phase != DeliveryPhase::once &&
-		   delivery_is_void(reader->row.tag);
+	const bool is_stopped_once = verdict->end == DeliveryEnd::interrupt && verdict->phase == DeliveryPhase::once;
+
+	return verdict->end != DeliveryEnd::extend && !is_stopped_once && delivery_is_void(reader->row.tag);
 }
 
 ReportAnswer
