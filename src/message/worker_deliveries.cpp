@@ -61,11 +61,9 @@ worker_delivery_begin(WorkerDeliveries *deliveries, const QueueRow *queue, const
 	out->integer("attempt", attempt);
 	out->flag("is_last", attempt >= max_attempts);
 	out->flag("after_crash", crashes > 0);
+	deliveries->has_suspect |= crashes > 0;
 	if (delivery_runs_alone(crashes, attempt >= max_attempts))
-	{
 		out->integer("alone_ms", alone_time / 1000);
-		deliveries->has_suspect = true;
-	}
 	if (queue->options.time_limit != option_off)
 		out->integer("time_limit_ms", queue->options.time_limit / 1000);
 }

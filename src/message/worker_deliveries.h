@@ -110,7 +110,7 @@ struct WorkerDeliveries
 	int64 pace;			   /* the least time between two takes at a trickle */
 	int64 heartbeat;	   /* the shortest interval that one of them needs */
 	bool has_urgent;	   /* something waits for the outcome of one */
-	bool has_suspect;	   /* one must run alone */
+	bool has_suspect;	   /* one comes after a crash */
 };
 
 /* The document, or a handler's array, is one value, of which the server and the driver each hold several copies. */
