@@ -58,8 +58,9 @@ Pace::begin(const RosterEntry &worker, bool pooled, bool follows_loss)
 	has_roster = worker.first_call != 0;
 	rests_in_call = pooled && has_roster && !worker.has_witness();
 	times = has_roster || pooled || paced_worker != worker.key ? worker.times : times_of_session;
-	if (follows_loss)
-		times.careful_until = now + careful_time;
+	/* the clock may have been set back */
+	times.alone_until = Min(times.alone_until, now + alone_time);
+	times.careful_until = follows_loss ? now + careful_time : Min(times.careful_until, now + careful_time);
 	if (follows_loss || times.beat_at <= now)
 		holding.due = all_heartbeats;
 	else if (times.retry_at <= now)
@@ -80,7 +81,7 @@ Pace::note_reports()
 		times.interval = holding.interval;
 	times.beat_at = was_beat || holding.held == 0 ? now + times.interval : Min(times.beat_at, now + times.interval);
 	times.locked = (times.locked & ~holding.due) | holding.locked;
-	if (holding.locked != 0)
+	if (holding.locked != 0 && (holding.due != 0 || times.retry_at <= now))
 		times.retry_at = now + locked_retry;
 	if (holding.starts_alone || (holding.waiting > 0 && !is_alone()))
 		times.alone_until = now + alone_time;

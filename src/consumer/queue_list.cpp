@@ -182,18 +182,20 @@ queue_list_check_rights(FunctionCallInfo fcinfo, QueueList *list)
 }
 
 QueueList *
-queue_list_open(FunctionCallInfo fcinfo, ListUse use, int argno)
+queue_list_open(FunctionCallInfo fcinfo, ListUse use, const NullableDatum *arguments)
 {
-	if (PG_ARGISNULL(argno))
+	const NullableDatum *given = arguments != nullptr ? arguments : fcinfo->args;
+
+	if (given[0].isnull)
 		raise_null_argument("queues");
 
-	const bool has_groups = use != ListUse::dequeue && !PG_ARGISNULL(argno + 1);
+	const bool has_groups = use != ListUse::dequeue && !given[1].isnull;
 	const QueueList wanted = {nullptr,
 							  *setting_tenant(),
 							  use,
 							  false,
-							  PG_GETARG_ARRAYTYPE_P(argno),
-							  has_groups ? PG_GETARG_ARRAYTYPE_P(argno + 1) : nullptr};
+							  DatumGetArrayTypeP(given[0].value),
+							  has_groups ? DatumGetArrayTypeP(given[1].value) : nullptr};
 	QueueList *list = recall(&wanted);
 
 	if (list == nullptr)

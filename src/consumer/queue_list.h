@@ -31,10 +31,10 @@ struct QueueList
 };
 
 /*
- * Check the argument queues, the argument consumer_groups after it, and the role's rights. The list then belongs to the
+ * Check the arguments queues and consumer_groups, by default the call's first two, and the role's rights. The list then belongs to the
  * current memory context, so an error frees it.
  */
-QueueList *queue_list_open(FunctionCallInfo fcinfo, ListUse use, int argno = 0);
+QueueList *queue_list_open(FunctionCallInfo fcinfo, ListUse use, const NullableDatum *arguments = nullptr);
 
 /* Check the rights again. For a worker, a missing one is its member's problem, and no error. */
 void queue_list_check_rights(FunctionCallInfo fcinfo, QueueList *list);

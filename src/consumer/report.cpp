@@ -84,6 +84,7 @@ enum class Treatment : uint8
 {
 	apply,
 	skip,	   /* a heartbeat that is not due */
+	listed,	   /* one that is due, for a delivery that may be running or prefetched */
 	keep_back, /* a heartbeat for a delivery that has to go on waiting to run alone */
 	start,	   /* a heartbeat for one that may start */
 	requeue,   /* a heartbeat for one that a stopping worker need not start */
@@ -294,8 +295,10 @@ parse(Report *report)
 		verdict->progress = progress_checked(json_in_text(fields, field_progress));
 	if (DatumGetBool(fields[field_once].value))
 		verdict->phase = DeliveryPhase::once;
-	else if (!json_option_flag(fields[field_started], true))
+	else if (!json_option_flag(fields[field_started], true) && report->treatment != Treatment::start)
 		verdict->phase = DeliveryPhase::unstarted;
+	else if (report->treatment == Treatment::listed)
+		verdict->phase = DeliveryPhase::taken;
 	if (report->treatment == Treatment::keep_back || report->treatment == Treatment::requeue)
 		verdict->phase = DeliveryPhase::unstarted;
 	if (has_any_from(fields, field_message))
@@ -566,7 +569,7 @@ sort_out(LocalArray<Report> *reports, Holding *holding, bool is_working)
 			else
 				carries_more |= name != "id" && name != "once" && name != "committed" && json != "null";
 		});
-		if (outcome != "\"extend\"")
+		if (outcome != "\"extend\"" || report.bit == 0)
 			continue;
 		report.verdict.answer = {ReportStatus::held};
 		if (start == "\"alone\"" && !is_working)
@@ -582,8 +585,8 @@ sort_out(LocalArray<Report> *reports, Holding *holding, bool is_working)
 			holding->running += started != "false";
 			if (!start.empty() && start != "null")
 				report.treatment = Treatment::start;
-			else if ((holding->due & report.bit) == 0 && report.bit != 0 && !carries_more)
-				report.treatment = Treatment::skip;
+			else if (!carries_more)
+				report.treatment = (holding->due & report.bit) != 0 ? Treatment::listed : Treatment::skip;
 		}
 	}
 	if (first_waiting != nullptr && (holding->running == 0 || holding->has_waited_long))

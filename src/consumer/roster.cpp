@@ -55,6 +55,7 @@ struct Caller
 	uint64 key;
 	TimestampTz statement;
 	bool is_direct; /* no pooler hands the session to others */
+	bool is_paced;	/* its calls state all that it holds, so it keeps its connections to itself */
 };
 
 constinit Caller roster_caller = {};
@@ -391,6 +392,7 @@ roster_enter(const WorkerNews *news, bool *is_new)
 	roster_caller.statement = GetCurrentStatementStartTimestamp();
 	/* a pooler makes up the process id that it announces */
 	roster_caller.is_direct |= news->backend_pid == MyProcPid;
+	roster_caller.is_paced |= news->is_paced || news->is_mere_wake;
 	*is_new = false;
 	if (roster == nullptr)
 		return {.key = roster_caller.key, .stage = news->stage};
@@ -489,7 +491,7 @@ roster_wait_end()
 void
 roster_note_reset()
 {
-	if (roster != nullptr && roster_caller.is_direct && my_session()->key != 0)
+	if (roster != nullptr && roster_caller.is_direct && roster_caller.is_paced && my_session()->key != 0)
 		leave_session(true);
 }
 

@@ -122,8 +122,10 @@ take_from(Laps *laps, SetMember *member, int64 share)
 	if (!take->is_careful)
 		return take_share(take, member, share);
 
-	const WorkerDeliveries before = take->deliveries;
-	StringInfo text = &before.out->text;
+	const WorkerTake before = *take;
+	SourceLimit *limit = take->limits.of(member);
+	const int64 free_slots = limit->slots;
+	StringInfo text = &take->deliveries.out->text;
 	const int length = text->len;
 	const bool is_own_transaction = !IsTransactionBlock();
 	bool has_more = false;
@@ -138,7 +140,8 @@ take_from(Laps *laps, SetMember *member, int64 share)
 		return has_more;
 	if (ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_OPERATOR_INTERVENTION)
 		ReThrowError(error);
-	take->deliveries = before;
+	*take = before;
+	limit->slots = free_slots;
 	text->data[text->len = length] = '\0';
 	member_set_idle(take->set, member, monotonic_now() + USECS_PER_SEC);
 	take->failures.append(

@@ -184,6 +184,10 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 		if (call->follows_loss)
 			news.unanswered.append(stored_take(seen + 1));
 	}
+	for (int option = option_seen; option < options && !call->is_paced; option++)
+		if (!call->options[option].isnull)
+			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+							errmsg("option \"%s\" needs the option \"seen\"", option_fields[option].name)));
 	news.is_mere_wake = news.wake && options == option_take && PG_ARGISNULL(1);
 	/* the sweep that follows a goodbye would lock the rows of its reports, so finish notes it */
 	call->is_last = news.id != nullptr && news.stage == WorkerStage::stopped;
@@ -218,6 +222,8 @@ void
 begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 {
 	WorkerTake *take = &call->take;
+	/* a copy, since the executor sets constant arguments only once for many calls */
+	NullableDatum lists[] = {fcinfo->args[arg_queues], fcinfo->args[arg_queues + 1]};
 
 	take->slots = count_argument(fcinfo, arg_slots, "slots", 0, max_dequeue_messages);
 	begin(call, fcinfo, options_argno, options);
@@ -228,9 +234,7 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int opt
 	take->in_order = flag_option(call, option_in_order);
 	take->deliveries = {&call->lessee, &call->out, flag_option(call, option_inline),
 						flag_option(call, option_bare_type), flag_option(call, option_normalized)};
-	call->has_no_room =
-		take->ahead == 0 &&
-		(take->slots == 0 || take->limits.leave_out_full(&fcinfo->args[arg_queues], &fcinfo->args[arg_queues + 1]));
+	call->has_no_room = take->ahead == 0 && (take->slots == 0 || take->limits.leave_out_full(&lists[0], &lists[1]));
 	call->lessee.take = stored_take(number_option(call, option_take, 1, PG_INT64_MAX, 0));
 
 	/* a sweep would take these deliveries back */
@@ -246,7 +250,7 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int opt
 		call->lessee.timeline = timeline_mark();
 	}
 	call->list = queue_list_open(
-		fcinfo, flag_option(call, option_any_kind) ? ListUse::worker_of_any_kind : ListUse::worker, arg_queues);
+		fcinfo, flag_option(call, option_any_kind) ? ListUse::worker_of_any_kind : ListUse::worker, lists);
 	take->set = call->list->set;
 	if (call->is_paced)
 	{
@@ -332,8 +336,9 @@ finish(WorkerCall *call)
 {
 	if (const WorkerNews goodbye = {&call->worker.id, call->kind, 0, WorkerStage::stopped}; call->is_last)
 		(void) roster_enter(&goodbye, &call->is_new);
-	call->out.flag("declare", is_due_to_declare(call) &&
-								  (!call->is_paced || call->worker.declared_at < GetCurrentTimestamp() - short_wait));
+	call->out.flag("declare",
+				   is_due_to_declare(call) &&
+					   (!call->is_paced || std::abs(GetCurrentTimestamp() - call->worker.declared_at) > short_wait));
 	call->out.flag("pooled", call->pooled);
 	call->out.flag("needs_witness", call->pooled && call->lessee.is_watched && !call->worker.is_punctual &&
 										call->worker.gone_at == 0 && !call->worker.has_witness());
@@ -388,7 +393,7 @@ bounded_timeout(const WorkerCall *call, int64 timeout)
 		return 0;
 	if (call->is_paced)
 		timeout = call->pace.bound(timeout,
-								   flag_option(call, option_burst) ||
+								   (flag_option(call, option_burst) && !call->has_no_room) ||
 									   (call->worker.stage != WorkerStage::working && call->take.reported.count > 0));
 	if (call->is_paced ? call->pace.holding.must_answer : call->take.reported.has_news)
 		return 0;
@@ -448,15 +453,20 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 			sleep_on_no_queues(wait, timeout);
 		return {};
 	}
+
+	/* a handler may have blocked the worker during a sleep, which would strand the deliveries */
+	const auto may_be_blocked = [&] {
+		return call->pace.holding.running > 0 && flag_option(call, option_may_block) &&
+			   GetCurrentTimestamp() > call->lessee.called_at + prompt_take;
+	};
+
 	if (const int64 rest = Min(call->pace.times.rest_until - GetCurrentTimestamp(), timeout); rest > 1000)
 	{
 		sleep_on_no_queues(wait, rest);
-		if (!resume(call, fcinfo, install_id))
+		call->may_be_ready = may_be_blocked();
+		if (call->may_be_ready || !resume(call, fcinfo, install_id))
 			return {};
 	}
-
-	const TimestampTz fresh_until = GetCurrentTimestamp() + prompt_take;
-
 	for (int64 vain = 0;; vain++)
 	{
 		if (!flag_option(call, option_look))
@@ -474,13 +484,12 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 
 		const LocalArray<const SetMember *> ready = list_wait(&wait);
 
+		if (ready.count == 0)
+			call->pace.times.vain_looks = 0;
 		if (ready.count == 0 || ready.items[0]->problem != MemberProblem::none)
 			return {};
 		pfree(ready.items);
-		/* a handler may have blocked the worker during the sleep, which would strand the deliveries */
-		call->may_be_ready = flag_option(call, option_look) || roster_wait_is_called_off() ||
-							 (call->pace.holding.running > 0 && flag_option(call, option_may_block) &&
-							  GetCurrentTimestamp() > fresh_until);
+		call->may_be_ready = flag_option(call, option_look) || roster_wait_is_called_off() || may_be_blocked();
 		if (call->may_be_ready || !resume(call, fcinfo, install_id))
 			return {};
 	}
@@ -536,7 +545,8 @@ queen_worker_wait(PG_FUNCTION_ARGS)
 
 	call.has_own_transaction = !TransactionIdIsValid(GetTopTransactionIdIfAny());
 	begin_take(&call, fcinfo, arg_timeout + 1, option_count);
-	call.is_last_look = flag_option(&call, option_burst) && call.take.reported.count == 0 && call.take.slots > 0;
+	call.is_last_look = flag_option(&call, option_burst) && call.take.reported.count == 0 && call.take.slots > 0 &&
+						!call.has_no_room && !flag_option(&call, option_look);
 	/* the jobs that need those of the burst would become ready only after it */
 	if (call.is_last_look)
 		fan_in_settle();

@@ -37,6 +37,13 @@ delivery_is_void(const DeliveryTag &tag)
 	return tag.timeline != 0 && promotion_may_have_lost(tag.timeline);
 }
 
+/* If its lease ends, the delivery is undone: its worker has promised not to start it, or could not have completed it. */
+inline bool
+delivery_is_no_attempt(const DeliveryTag &tag)
+{
+	return tag.phase == DeliveryPhase::unstarted || delivery_is_void(tag);
+}
+
 inline constexpr const char *void_lease_reason = "it was running during a failover that may have lost commits";
 
 /* How a job has come back without using up attempts. It is stored with the tag, but outlasts each delivery. */
@@ -60,6 +67,9 @@ delivery_tag_renew(DeliveryTag *tag, uint64 worker, DeliveryPhase phase)
 		tag->worker = worker;
 	/* the worker evidently has it, whatever it says of that call later */
 	tag->take = 0;
+	/* only a repeated promise holds */
+	if (phase == DeliveryPhase::taken && tag->phase == DeliveryPhase::unstarted)
+		phase = DeliveryPhase::running;
 	tag->phase = tag->phase == DeliveryPhase::given_back ? phase : Max(tag->phase, phase);
 	if (tag->phase == DeliveryPhase::once)
 		tag->timeline = 0;

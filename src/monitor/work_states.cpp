@@ -171,7 +171,7 @@ is_exhausted(const QueueState *queue, TupleTableSlot *slot)
 	if (MessageRow row; !slot_attisnull(slot, message_col_receipt + 1))
 	{
 		message_row_read(slot, &row);
-		if (row.tag.phase == DeliveryPhase::once || row.tag.phase == DeliveryPhase::unstarted)
+		if (row.tag.phase == DeliveryPhase::once || delivery_is_no_attempt(row.tag))
 			return row.tag.phase == DeliveryPhase::once;
 	}
 	if (attempts == 0 || slot_attisnull(slot, message_col_headers + 1))

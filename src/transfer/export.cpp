@@ -352,7 +352,7 @@ add_rollbacks(const Export *out, TupleTableSlot *slot, const MessageRow *row, Li
 	if (aborted == 0 || message_is_leased(row, out->now) || message_is_waiting(row, out->now))
 		return;
 
-	const int32 attempts = row->attempts - (row->tag.phase == DeliveryPhase::unstarted) + aborted;
+	const int32 attempts = row->attempts - delivery_is_no_attempt(row->tag) + aborted;
 
 	line->set(message_col_state, CStringGetTextDatum(job_line_states[(int) JobLineState::retrying]));
 	line->set(message_col_attempts, Int16GetDatum((int16) Min(attempts, max_attempts_limit)));
@@ -370,7 +370,7 @@ job_line(const Export *out, TupleTableSlot *slot)
 	MessageRow row;
 
 	message_row_read(slot, &row);
-	if (message_is_leased(&row, out->now) || row.tag.phase == DeliveryPhase::unstarted)
+	if (message_is_leased(&row, out->now) || delivery_is_no_attempt(row.tag))
 		state = JobLineState::running;
 	else if (line.has(message_col_awaited_step))
 		state = JobLineState::waiting;

@@ -176,7 +176,9 @@ ok(wait_until(sub { hours($direct) eq '11' }, 'the cut'), 'until the other ends 
 my $reset = holder();
 my $kept = session($reset, 'pg_backend_pid()');
 $kept->query_safe('DISCARD ALL');
-ok(wait_until(sub { hours($reset) eq '11' }, 'the cut'), 'a pooler that passes for direct shows a death by resetting the session');
+is(judged($reset), '66', 'a driver may reset a session');
+$kept->query_safe(qq{CALL queen.worker_wait('$reset->{id}', '{}', timeout => '0', options => '{"take": 1, "seen": 0}'); DISCARD ALL});
+ok(wait_until(sub { hours($reset) eq '11' }, 'the cut'), 'but not that of a loop: so a pooler that passes for direct shows a death');
 $kept->quit;
 
 @pair = map { holder() } 1, 2;

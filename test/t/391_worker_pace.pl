@@ -109,6 +109,14 @@ is(scalar taken($worker, 1, [ on('complete', @held) ]), 1, 'a partition goes on 
 $worker = worker('ahead');
 fill('ahead', 30);
 is(scalar taken($worker, 2, [], ahead => 7, limits => [ { queue => 'ahead', slots => 1 } ]), 8, 'prefetching goes beyond the slots');
+is(sql(qq{SELECT string_agg(json_array_length(queen.worker_take('$worker->{id}', '{ahead}', options => o) -> 'deliveries')::text, '')
+	FROM unnest(ARRAY['{"limits": [{"queue": "ahead", "slots": 0}]}', '{}', '{}']::jsonb[]) o}), '011', 'a full queue is left out only of its own call');
+
+my ($parked) = taken($worker, 0, [], ahead => 1);
+my $phase = sub { later(5); step($worker, 0, [ with({@_}, on('extend', $parked)) ]); sql("SELECT get_byte(uuid_send(delivery_tag), 14) & 7 FROM queen.messages WHERE receipt = '$parked->{lease}'") };
+
+is(join('', $phase->(), $phase->(started => \0), $phase->(started => \0, start => 'now')), '012', 'a prefetched job can be promised after a heartbeat, until it starts');
+ok(!step($worker, 1, [], burst => \1, limits => [ { queue => 'ahead', slots => 0 } ])->{drained}, 'a burst does not end beside a full queue');
 
 $wait = sleeping($worker, 0, []);
 report($worker->{id}, undef, { wake => \1 });
@@ -150,16 +158,16 @@ wait_for_sql($node, q{SELECT count(*) = 1 FROM queen.list_jobs('lost', 'running'
 is(join(' ', map { $_->{attempt} } taken($worker, 5)), '1 1', 'what the lost call took has used no attempt');
 
 $worker = worker(qw(sick well));
-fill($_, 1) foreach qw(sick well);
+fill('well', 1);
 sql(q{
 	CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN IF NEW.message = '2' THEN RAISE 'no'; END IF; RETURN NEW; END $$;
 	CREATE TRIGGER refuse AFTER INSERT OR UPDATE ON queen.messages FOR EACH ROW WHEN (NEW.receipt IS NOT NULL) EXECUTE FUNCTION refuse();
 	SELECT queen.enqueue('sick', '2')});
-like(($node->psql('postgres', statement($worker, 5, [], '0')))[2], qr/ERROR:  no/, 'a take fails');
+like(($node->psql('postgres', statement($worker, 1, [], '0', in_order => \1)))[2], qr/ERROR:  no/, 'a take fails');
 step($worker, 5, [], seen => 0);
 later(5);
-$result = step($worker, 5);
-is(counted(grep { $_->{queue} eq 'well' } @{ $result->{deliveries} }, taken($worker, 5)) . " $result->{problems}[0]{error}", 'well:1 could not take from queue "sick": no',
+$result = step($worker, 1, [], in_order => \1);
+is(counted(@{ $result->{deliveries} }) . " $result->{problems}[0]{error}", 'well:1 could not take from queue "sick": no',
 	'from then on, it stops no other queue');
 sql('DROP TRIGGER refuse ON queen.messages');
 

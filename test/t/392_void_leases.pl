@@ -82,8 +82,10 @@ is(refusal("SELECT queen.complete('$jobs[1]{id}', '$jobs[1]{lease}')"), '', 'als
 
 my ($completed, $failed, $sending, $expiring, $once) = map { new_job() } 1 .. 5;
 my $single = new_job(1);
-my $lease = new_lease();
+my ($lease, $lapsing) = map { new_lease() } 1, 2;
 
+sql("SELECT queen.retry('$expiring->{id}', '$expiring->{lease}', '0')");
+$expiring = take($expiring->{queue});
 report($once, 'extend', once => \1);
 replace(add_standby('third'), 'immediate');
 is(report($completed, 'extend'), 'held', 'after a failover, a job stays with its running handler');
@@ -94,8 +96,10 @@ is(report($failed, 'fail', error => 'no such order'), 'lost QN001 1', 'nor does 
 report($sending, 'complete', send => '[{"queue": "next", "message": 1}]');
 is(take('next'), undef, 'and nothing is sent');
 sql("UPDATE queen.messages SET visible_at = delivered_at WHERE receipt = '$expiring->{lease}'");
+sql("UPDATE queen.log_cursors SET lease_until = now() WHERE lease = '$lapsing->{lease}'");
 $node->restart;
-is(take($expiring->{queue})->{attempt}, 1, 'no attempt is used either if the worker has died');
+is(sql("SELECT count(*) FROM queen.list_jobs('$expiring->{queue}', 'dead')"), 0, 'a job on its last attempt does not die with its worker');
+is(join(' ', map { take($_->{queue})->{attempt} } $expiring, $lapsing), '2 1', 'since no attempt is used then either');
 is(refusal("SELECT queen.ack('$lease->{lease}')"), 'QN001', 'an event cannot be acknowledged');
 is(report($lease, 'extend', offset => 1) . ' ' . report($lease, 'complete'), 'held lost QN001 1', 'and is delivered again');
 is(report($single, 'complete') . ' ' . report($once, 'complete'), 'done done', 'work that may start only once keeps its lease');

@@ -117,8 +117,7 @@ look_at_cursor(Claim *claim)
 	now = GetCurrentTimestamp();
 	if (claim->cursor.leased && claim->cursor.lease_until > now)
 		return not_before(claim, Verdict::leased, claim->cursor.lease_until);
-	/* its worker had promised not to start it */
-	if (claim->cursor.leased && claim->cursor.tag.phase == DeliveryPhase::unstarted)
+	if (claim->cursor.leased && delivery_is_no_attempt(claim->cursor.tag))
 	{
 		cursor_uncount_delivery(&claim->cursor);
 		claim->cursor.leased = false;

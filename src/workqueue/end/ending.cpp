@@ -184,12 +184,12 @@ job_max_attempts(int32 of_queue, Datum headers)
 int32
 job_max_attempts(const QueueRow *queue, const MessageRow *row)
 {
-	const DeliveryPhase phase = row->nulls[message_col_receipt] ? DeliveryPhase::taken : row->tag.phase;
+	const DeliveryTag tag = row->nulls[message_col_receipt] ? DeliveryTag{} : row->tag;
 	const int32 allowed = job_max_attempts(queue->options.max_delivery_attempts,
 										   row->nulls[message_col_headers] ? 0 : row->values[message_col_headers]);
 
-	/* the next take uncounts a delivery that has not started */
-	return phase == DeliveryPhase::once ? row->attempts : allowed + (phase == DeliveryPhase::unstarted);
+	/* the next take uncounts a delivery that was no attempt */
+	return tag.phase == DeliveryPhase::once ? row->attempts : allowed + delivery_is_no_attempt(tag);
 }
 
 JobEnd
@@ -263,7 +263,7 @@ job_count_unreported(const QueueRow *queue, const MessageRow *row, int32 deliver
 {
 	history_add_unreported(queue, row, deliveries);
 	/* for its type, rollbacks were counted when they happened */
-	if (!row->nulls[message_col_receipt] && row->tag.phase != DeliveryPhase::unstarted)
+	if (!row->nulls[message_col_receipt] && !delivery_is_no_attempt(row->tag))
 		type_note_attempt(queue, row, JobOutcome::timed_out);
 }
 

@@ -104,18 +104,11 @@ undo_delivery(Take *take, MessageRow before)
 	return RowOutcome::gone;
 }
 
-/* Of a job whose lease has ended. Its worker may have promised not to start it, or could not have completed it. */
-bool
-was_no_attempt(const MessageRow &row)
-{
-	return row.tag.phase == DeliveryPhase::unstarted || delivery_is_void(row.tag);
-}
-
-/* The row without such a delivery. */
+/* The row of a job whose lease has ended, without that delivery if it was no attempt. */
 MessageRow
 without_unstarted(MessageRow row)
 {
-	if (was_no_attempt(row))
+	if (delivery_is_no_attempt(row.tag))
 	{
 		message_uncount_attempt(&row);
 		row.tag = {.unreported = row.tag.unreported - 1};
@@ -238,7 +231,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	admission_end(&take->admission, written, written ? row.visible_at : 0);
 	if (!written)
 		return RowOutcome::gone;
-	if (!was_no_attempt(before))
+	if (!delivery_is_no_attempt(before.tag))
 		job_count_unreported(take->queue, &before, deliveries);
 	/* the last attempt has no retry delay, since only a burial follows */
 	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,
@@ -285,7 +278,8 @@ line_up(Take *take, TupleTableSlot *slot)
 	record_timeout(&row);
 	choose_place_in_line(take, &row);
 	row.in_flight = false;
-	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) && !was_no_attempt(before))
+	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) &&
+		!delivery_is_no_attempt(before.tag))
 		job_count_unreported(take->queue, &before, before.attempts);
 	return RowOutcome::gone;
 }
