@@ -6,13 +6,14 @@
 #   ONLY=regex, ROWS=regex only the sides, or the workloads, whose name matches
 #   RATE=20                working_jobs: jobs a second
 #   AGE=5, SECONDS_EACH=5  retention: for how many seconds events are kept, and a round lasts
+#   SECONDS_EACH=3         worker_costs: how long a turn of a stream lasts; backlogs grow with it. All rows take about 6 minutes
 #   PARTS=regex            handlers: only these of cost, latency, idle and memory; flows: of children, steps, size, snapshot and latency;
 #                          steps: of cost and calls; results: of backlog, chord and get
 #   PGMQ=dir               pgmq's sources. Without them, pgmq is left out
 #   RELEASE=COMMIT         the queen to compare with; by default 1.2 (steps: 1.3), which the bars refer to. See use_release in common.sh
 #   PEERS=dir              a directory whose node_modules take precedence over tools/pinned/npm-bench
-#   NODE, PYTHON, RUBY     the interpreters. Node must be 22.18 or later; Python needs psycopg, Celery and redis. By default,
-#                          these two come from conda-forge if there is micromamba
+#   NODE, PYTHON, RUBY     the interpreters. Node must be 22.18 or later; Python needs psycopg with its pool, psycopg2, SQLAlchemy,
+#                          Django 6, Celery and redis. By default, these two come from conda-forge if there is micromamba
 #   a quick look: BENCHES=lives REPS=1 SCALE=0.1 make bench
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
@@ -47,6 +48,7 @@ use_node() {
 }
 
 celery_version() { "$python" -Ic 'import celery; print("Celery", celery.__version__)'; }
+rails_version() { "$RUBY" -r rails/version -e 'puts "Rails #{Rails.version}"'; }
 redis_version() { redis-cli --version | sed 's/redis-cli/Redis/'; }
 
 # use_old_queen VERSION
@@ -72,6 +74,10 @@ case ${1:-} in
 	steps) use_old_queen 1.3 ;;
 esac
 case ${1:-} in
+	worker_costs)
+		use_node bullmq
+		versions+=", $(redis_version), $("$python" --version), $(celery_version), $(rails_version)"
+		;;
 	flows) use_node bullmq pg-boss @dbos-inc/dbos-sdk ;;
 	working_jobs | single_jobs | backlog)
 		use_node bullmq pg-boss graphile-worker
@@ -80,7 +86,7 @@ case ${1:-} in
 	single_jobs) compile_old_package ;;
 	working_jobs) versions+=", $("$python" --version), $(celery_version)" ;;
 	celery | results) versions+=", $(celery_version), $(redis_version)" ;;
-	libraries) versions+=", $("$python" --version), Rails $("$RUBY" -r rails/version -e 'puts Rails.version')" ;;
+	libraries) versions+=", $("$python" --version), $(rails_version)" ;;
 	handlers | steps) versions+=", $("$python" --version), psycopg $("$python" -Ic 'import psycopg as p; print(p.__version__, f"({p.pq.__impl__})")')" ;;
 	payloads) use_packages ;;&
 	payloads | events | held_snapshot)

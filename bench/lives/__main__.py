@@ -2,10 +2,12 @@
 import signal
 import sys
 
-from . import events, flows, handlers, held_snapshot, keeper, libraries, payloads, results, steps, working_jobs
+from . import (events, flows, handlers, held_snapshot, keeper, libraries, payloads, results, steps, worker_costs,
+               working_jobs)
 from .servers import Failure
 
 BENCHMARKS = {
+    "worker_costs": worker_costs.run,
     "working_jobs": working_jobs.run,
     "single_jobs": libraries.single_jobs,
     "backlog": libraries.backlog,

@@ -2,14 +2,16 @@
 
 A program reads commands, one a line, and answers each with a line of JSON:
 
-    start, stop               its worker. Only Node's needs to stop
+    start, stop               its worker; start answers with that one's process id. Only Node's needs to stop
     send FIRST COUNT PAUSE    numbered jobs, one by one, at least PAUSE seconds apart, so that no batch forms by chance
-    fill FIRST COUNT          the same in batches; only Node
+    fill FIRST COUNT          the same, as fast as the library can
     wait COUNT                until so many jobs have run since the last wait; answers with their numbers
+    latencies FIRST COUNT     answers with the milliseconds from each send's return to its handler; not Rails
     elapsed                   answers with the seconds since the worker's first job; only Node
     delete                    the finished jobs; only node_flows.js, which besides has fill and wait
 
 Handlers do nothing, unless Node's option `milliseconds`, or Python's variable MILLISECONDS, makes them sleep.
+Those that run exactly once insert a row into the table `effects`.
 """
 import json
 import os
@@ -32,7 +34,7 @@ class Application:
         """`unfinished` names the rows or keys that exist until all completions are stored."""
         self.server = server
         self.unfinished = unfinished
-        self.sent = self.done = 0
+        self.sent = self.done = self.worker_pid = 0
         environment = {**os.environ, **server.environment, **environment, "TMPDIR": server.dir}
         self.process = spawn(stack, *command, env=environment, cwd=server.dir,
                              stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -45,6 +47,9 @@ class Application:
         if not (answer := self.process.stdout.readline()):
             raise Failure(f"{self.process.args!r} has ended")
         return json.loads(answer)
+
+    def start(self) -> None:
+        self.worker_pid = self.tell("start")
 
     def send(self, count: int, pause: float) -> None:
         self.tell("send", self.sent, count, pause)
@@ -68,9 +73,9 @@ def _node(library: str, options: Mapping[str, object]) -> list[str]:
     return [os.environ["NODE"], str(PROGRAMS / "node_app.js"), library, json.dumps(options)]
 
 
-def node(stack: ExitStack, version: Version = CURRENT, **options: int | str) -> Application:
+def node(stack: ExitStack, version: Version = CURRENT, pace: int | None = None, **options: int | str) -> Application:
     return Application(stack, Postgres(stack, version), "queen.messages", _node("queen", options),
-                       QUEEN_PACKAGE=version.node_package)
+                       QUEEN_PACKAGE=version.node_package, **({} if pace is None else {"QUEEN_PACE": str(pace)}))
 
 
 def bullmq_on_redis(stack: ExitStack, durable: bool, **options: int) -> Application:
@@ -112,6 +117,7 @@ def bare_commits(stack: ExitStack, **environment: str) -> Application:
                        [sys.executable, str(PROGRAMS / "python_app.py"), "bare"], **environment)
 
 
-def rails(stack: ExitStack, version: Version = CURRENT) -> Application:
+def rails(stack: ExitStack, version: Version = CURRENT, **environment: str) -> Application:
     return Application(stack, Postgres(stack, version), "queen.messages",
-                       [os.environ["RUBY"], "-I", f"{version.tree}/clients/ruby/lib", str(PROGRAMS / "rails_app.rb")])
+                       [os.environ["RUBY"], "-I", f"{version.tree}/clients/ruby/lib", str(PROGRAMS / "rails_app.rb")],
+                       **environment)

@@ -58,10 +58,13 @@ def python_sides() -> dict[str, Maker]:
 
 def trickle(app: Application, count: int, rate: float) -> None:
     """With equal gaps, each job would end just as another arrives. All sides get the same gaps."""
-    gaps = random.Random(app.sent)
+    gaps, due = random.Random(app.sent), time.monotonic()
     for _ in range(count):
-        app.send(1, gaps.uniform(0.5, 1.5) / rate)
-    time.sleep(2 * MILLISECONDS / 1000)  # so that finish need not poll the server
+        app.send(1, 0)
+        gap = gaps.uniform(0.5, 1.5) / rate
+        due = max(due + gap, time.monotonic())  # a stall is not made up for, since that would form a batch
+        time.sleep(max(0, due - time.monotonic()))
+    time.sleep(3 * MILLISECONDS / 1000)  # so that finish need not poll the server
     app.finish()
 
 

@@ -1,10 +1,10 @@
-// node_app.js LIBRARY OPTIONS: an application on one of four libraries. ../applications.py has the commands.
+// node_app.js LIBRARY OPTIONS: an application on one of four libraries, or with a loop by hand. ../applications.py has the commands.
 const { createInterface } = require('node:readline');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { Pool } = require('pg');
+const { Client, Pool } = require('pg');
 
 const FILL_BATCH = 500;
-const { concurrency = 10, prefetch, batchSize, ownPool, milliseconds } = JSON.parse(process.argv[3]);
+const { concurrency = 10, prefetch, batchSize, ownPool, milliseconds, byHand, exactlyOnce } = JSON.parse(process.argv[3]);
 const payload = (order) => ({ order, state: 'paid', note: 'as an application would enqueue it, with all that belongs to it' });
 
 function die(error) {
@@ -19,6 +19,28 @@ const makePool = (max) => new Pool({ max, ...keepOpen }).on('error', die).on('co
 // The jobs of a batch run at once.
 const handleAll = (jobs, handle) => (milliseconds ? Promise.all(jobs.map(handle)).then(() => {}) : jobs.forEach(handle));
 
+const insert = (client, { order }) => client.query('INSERT INTO effects VALUES ($1)', [order]);
+
+async function loopByHand(handle) {
+  const client = new Client();
+  await client.connect();
+  const take = { name: 'take', text: "SELECT message_id, receipt, message FROM queen.dequeue_many('q', 10, NULL, '1 s', $1, $2)" };
+  const complete = { name: 'complete', text: 'SELECT queen.complete($1, $2)' };
+  for (let done = []; ;) {
+    const { rows } = await client.query(take, [done.map((job) => job.message_id), done.map((job) => job.receipt)]);
+    for (const job of rows) {
+      if (exactlyOnce) {
+        await client.query('BEGIN');
+        await insert(client, job.message);
+        await client.query(complete, [job.message_id, job.receipt]);
+        await client.query('COMMIT');
+      }
+      await handle(job.message);
+    }
+    if (!exactlyOnce) done = rows;
+  }
+}
+
 // work() calls handle with each payload, and returns a function that stops the worker.
 const libraries = {
   async queen() {
@@ -28,9 +50,11 @@ const libraries = {
       add: (data) => queen.enqueue('q', data),
       addMany: (many) => queen.enqueueMany('q', many),
       async work(handle) {
+        if (byHand) return void loopByHand(handle).catch(die);
         const worker = new Worker({ concurrency, ...(prefetch && { prefetch }), logger: { info() {}, warn: console.error } });
         if (batchSize) worker.workBatch('q', async (jobs) => handleAll(jobs, (job) => handle(job.message)), { batchSize });
-        else worker.work('q', async (job) => handle(job.message));
+        else if (!exactlyOnce) worker.work('q', async (job) => handle(job.message));
+        else worker.work('q', (job, client) => insert(client, job.message).then(() => handle(job.message)), { transaction: makePool() });
         await worker.start();
         return () => worker.stop();
       },
@@ -95,14 +119,22 @@ async function main() {
   const handled = [];
   let stopWorker;
   let firstJobAt;
+  let noteHandled = () => {};
+  const [sentAt, startedAt] = [[], []];
+  const add = (order) => library.add(payload(order)).then(() => { sentAt[order] = performance.now(); });
   const commands = {
     async start() {
       firstJobAt = undefined;
       stopWorker = await library.work(({ order }) => {
-        firstJobAt ??= performance.now();
-        if (milliseconds) return sleep(milliseconds).then(() => void handled.push(order));
-        handled.push(order);
+        startedAt[order] = performance.now();
+        firstJobAt ??= startedAt[order];
+        const end = () => noteHandled(handled.push(order));
+        return milliseconds ? sleep(milliseconds).then(end) : end();
       });
+      return process.pid;
+    },
+    async latencies(first, count) {
+      return sentAt.slice(first, first + count).map((at, n) => Math.max(0, startedAt[first + n] - at));
     },
     async elapsed() {
       return (performance.now() - firstJobAt) / 1000;
@@ -111,14 +143,15 @@ async function main() {
       await stopWorker();
     },
     async send(first, count, pause) {
-      for (let n = 0; n < count; n++) await Promise.all([library.add(payload(first + n)), pause && sleep(pause * 1000)]);
+      for (let n = 0; n < count; n++) await Promise.all([add(first + n), pause && sleep(pause * 1000)]);
     },
     async fill(first, count) {
       const jobs = Array.from({ length: count }, (_, n) => payload(first + n));
       while (jobs.length) await library.addMany(jobs.splice(0, FILL_BATCH));
     },
     async wait(count) {
-      while (handled.length < count) await sleep(2);
+      // Polling would add to the worker's time.
+      if (handled.length < count) await new Promise((resolve) => { noteHandled = (length) => { if (length >= count) resolve(); }; });
       return handled.splice(0);
     },
   };

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 # A Rails application in one file, with default settings. ../applications.py has the commands.
+# It heeds the variables EXACTLY_ONCE and BY_HAND.
 ENV["DATABASE_URL"] = "postgresql:///#{ENV.fetch("PGDATABASE")}"
 require "json"
 require "logger"
@@ -24,16 +25,50 @@ App.initialize!
 HANDLED = File.open("handled", "a")
 UNREAD = File.open("handled")
 
+EXACTLY_ONCE, BY_HAND = %w[EXACTLY_ONCE BY_HAND].map { |name| ENV[name] == "1" }
+
 class OrderJob < ActiveJob::Base
+  queen_exactly_once if EXACTLY_ONCE && !BY_HAND
+
   def perform(order, _note)
+    ActiveRecord::Base.connection.execute("INSERT INTO effects VALUES (#{order})") if EXACTLY_ONCE
     HANDLED.syswrite("#{order}\n")
   end
+end
+
+module ByHand
+  TAKE = "SELECT message_id, receipt, message FROM queen.dequeue_many('default', 5, NULL, '1 s', $1, $2)"
+
+  def self.run
+    done = []
+    loop do
+      jobs = query(TAKE, [0, 1].map { |column| "{#{done.map { |job| job[column] }.join(",")}}" })
+      jobs.each { |id, receipt, message| EXACTLY_ONCE ? perform_once(id, receipt, message) : perform(message) }
+      done = jobs unless EXACTLY_ONCE
+    end
+  end
+
+  def self.perform(message) = ActiveJob::Base.execute(JSON.parse(message))
+
+  def self.perform_once(id, receipt, message)
+    ActiveRecord::Base.transaction do
+      perform(message)
+      query("SELECT queen.complete($1, $2)", [id, receipt])
+    end
+  end
+
+  def self.query(sql, values)
+    ActiveRecord::Base.connection.exec_query(sql, "SQL", values.map { |value| bind(value) }, prepare: true).rows
+  end
+
+  def self.bind(value) = ActiveRecord::Relation::QueryAttribute.new(nil, value, ActiveModel::Type.default_value)
 end
 
 module Commands
   def self.start
     fork do
       $stdout.reopen(File::NULL)
+      ByHand.run if BY_HAND
       exit Queen::CLI.start(["default"])
     end
   end
@@ -44,6 +79,10 @@ module Commands
       OrderJob.perform_later(first + n, "as an application would enqueue it, with all that belongs to it")
       sleep [due - Process.clock_gettime(Process::CLOCK_MONOTONIC), 0].max
     end
+  end
+
+  def self.fill(first, count)
+    ActiveRecord::Base.transaction { send(first, count, 0) }
   end
 
   def self.wait(count)
