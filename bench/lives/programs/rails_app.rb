@@ -41,6 +41,8 @@ module ByHand
 
   def self.run
     done = []
+    # Active Job gives the thread's connection back after a job outside a transaction, and taking it again costs a ping.
+    @connection = EXACTLY_ONCE ? ActiveRecord::Base.connection : ActiveRecord::Base.connection_pool.checkout
     loop do
       jobs = query(TAKE, [0, 1].map { |column| "{#{done.map { |job| job[column] }.join(",")}}" })
       jobs.each { |id, receipt, message| EXACTLY_ONCE ? perform_once(id, receipt, message) : perform(message) }
@@ -58,7 +60,7 @@ module ByHand
   end
 
   def self.query(sql, values)
-    ActiveRecord::Base.connection.exec_query(sql, "SQL", values.map { |value| bind(value) }, prepare: true).rows
+    @connection.exec_query(sql, "SQL", values.map { |value| bind(value) }, prepare: true).rows
   end
 
   def self.bind(value) = ActiveRecord::Relation::QueryAttribute.new(nil, value, ActiveModel::Type.default_value)
