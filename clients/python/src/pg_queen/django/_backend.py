@@ -240,9 +240,10 @@ class QueenBackend(BaseTaskBackend):
         run_after = call.run_after
         if run_after is not None and settings.USE_TZ and timezone.is_naive(run_after):
             run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
-        return dataclasses.replace(
-            task, backend=self.alias, queue_name=queue, priority=call.priority or 0, run_after=run_after
-        )
+        given = {"backend": self.alias, "queue_name": queue, "priority": call.priority or 0, "run_after": run_after}
+        if all(getattr(task, name) == value for name, value in given.items()):
+            return task  # a copy would be validated again
+        return dataclasses.replace(task, **given)
 
     def result_of(self, job: pg_queen.JobInfo) -> TaskResult:
         if is_envelope(job.message):

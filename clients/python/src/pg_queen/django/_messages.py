@@ -15,6 +15,7 @@ from pg_queen._json import encoder, from_json
 
 _UNSTORABLE = re.compile("[\0\ud800-\udfff]")
 _VALUE, _TEXT = "queen_return_value", "queen_return_value_json"
+_PLAIN = frozenset({str, int, float, bool, type(None)})
 _dumps = encoder()
 
 
@@ -29,6 +30,8 @@ class Call:
 
 def normalized(value: Any, *, any_decimal: bool = False) -> Any:
     """Like Django's function, which refuses all Decimals. This keeps one that will arrive as a Decimal."""
+    if type(value) in _PLAIN:
+        return value
     if isinstance(value, Mapping):
         return {normalize_json(key): normalized(item, any_decimal=any_decimal) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
@@ -73,6 +76,8 @@ def decode_call(message: Any) -> Call:
 
 
 def encode_result(value: Any) -> Any:
+    if value is None:
+        return None
     # As in JSON, keys become strings: it is too late to refuse them, since the task has done its work.
     text = _dumps(normalized(value, any_decimal=True))
     value = from_json(text)

@@ -50,6 +50,7 @@ _CLASS = re.compile(r"([\w.<>]+)(?::|\n|$)")
 _BUILTIN_ERRORS = {
     name for name, it in vars(builtins).items() if isinstance(it, type) and issubclass(it, BaseException)
 }
+_FIELDS = [field.name for field in dataclasses.fields(TaskResult)]
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -102,15 +103,22 @@ def new_result(task: Task, result_id: str, job_id: uuid.UUID, args: list[Any], k
     return set_id(unsent_result(task, args, kwargs), result_id, job_id)
 
 
-def with_attempts(result: TaskResult, attempts: list[Attempt]) -> TaskResult:
+def changed(result: TaskResult, **changes: Any) -> TaskResult:
+    """Like dataclasses.replace, but does not normalize the arguments again, and can set _return_value."""
+    copy = object.__new__(QueenResult)
+    for name in _FIELDS:
+        object.__setattr__(copy, name, changes[name] if name in changes else getattr(result, name))
+    return copy
+
+
+def fields_of_attempts(attempts: list[Attempt]) -> dict[str, Any]:
     starts = [_time(attempt.started_at) for attempt in attempts if attempt.started_at]
-    return dataclasses.replace(
-        result,
-        started_at=starts[0] if starts else None,
-        last_attempted_at=starts[-1] if starts else None,
-        errors=[attempt.error for attempt in attempts if attempt.error],
-        worker_ids=[attempt.worker_id or "unknown" for attempt in attempts],
-    )
+    return {
+        "started_at": starts[0] if starts else None,
+        "last_attempted_at": starts[-1] if starts else None,
+        "errors": [attempt.error for attempt in attempts if attempt.error],
+        "worker_ids": [attempt.worker_id or "unknown" for attempt in attempts],
+    }
 
 
 def stored_result(task: Task, result_id: str, call: Call, job: pg_queen.JobInfo) -> TaskResult:
@@ -120,24 +128,20 @@ def stored_result(task: Task, result_id: str, call: Call, job: pg_queen.JobInfo)
     elif attempts and attempts[-1] == Attempt():  # the queue keeps no history
         error = task_error(job.last_error) if job.last_error and not job.last_error.startswith("postponed: ") else None
         attempts[-1] = Attempt(None, job.started_at, error)
-    result = dataclasses.replace(
-        with_attempts(new_result(task, result_id, job.id, call.args, call.kwargs), attempts),
+    result = changed(
+        new_result(task, result_id, job.id, call.args, call.kwargs),
         status=_STATUS.get(job.state, TaskResultStatus.FAILED),
         finished_at=_time(job.finished_at),
+        _return_value=decode_result(job.result) if job.state == "completed" else None,
+        **fields_of_attempts(attempts),
     )
-    if job.state == "completed":
-        set_return_value(result, decode_result(job.result))
-    elif job.state in ("cancelled", "replaced"):
+    if job.state in ("cancelled", "replaced"):
         result.errors.append(_own_error(Cancelled, f"the task was {job.state}"))
     elif job.state == "expired" or (job.state == "dead" and (job.last_error or "").startswith("expired before")):
         result.errors.append(_own_error(Expired, "the task expired before it was completed"))
     elif job.state == "dead" and job.last_error and not result.errors:  # a job that it needs did not complete
         result.errors.append(task_error(job.last_error))
     return result
-
-
-def set_return_value(result: TaskResult, value: Any) -> None:
-    object.__setattr__(result, "_return_value", value)  # Django has no other way
 
 
 def recorded_attempts(history: list[dict[str, Any]], count: int) -> list[Attempt]:

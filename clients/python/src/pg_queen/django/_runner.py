@@ -2,13 +2,12 @@
 
 import contextlib
 import contextvars
-import dataclasses
 import functools
 import inspect
 import json
 import logging
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, NoReturn
 
 from asgiref.sync import async_to_sync
 from django import db
@@ -27,10 +26,12 @@ from pg_queen.errors import describe
 from ._backend import QueenBackend
 from ._flows import TaskSteps
 from ._messages import Call, decode_call, decode_result, encode_result
-from ._results import Attempt, new_result, recorded_attempts, set_return_value, task_error, with_attempts
+from ._results import Attempt, changed, fields_of_attempts, new_result, recorded_attempts, task_error
 
 logger = logging.getLogger("pg_queen.django")
 tasks_logger = logging.getLogger("django.tasks")
+
+_UNKNOWN_TASK_DELAY = 10  # seconds
 
 _job: contextvars.ContextVar[pg_queen.Job[Any] | None] = contextvars.ContextVar("queen_job", default=None)
 
@@ -78,13 +79,21 @@ class TaskRunner:
                 tasks_logger.error(text, result.id, result.task.module_path, result.attempts, exc_info=error)
                 _leave_to_django(error)
 
+    def refuse_unknown(self, error: LookupError) -> NoReturn:
+        """During a deployment, only the new workers know a new task. So it uses no attempt."""
+        _warn_once(str(error))
+        raise pg_queen.Postpone(_UNKNOWN_TASK_DELAY, str(error)) from None
+
     def _running_result(self, job: pg_queen.Job[Any], call: Call) -> TaskResult:
-        # An unknown task is retried: during a deployment, only the new workers know it.
-        task = self.backend.task_of(call, job.queue)
-        result = new_result(task, self.backend.result_id(job.queue, job.id), job.id, call.args, call.kwargs)
+        try:
+            task = self.backend.task_of(call, job.queue)
+        except LookupError as error:
+            self.refuse_unknown(error)
+        job_id = job.id
+        result = new_result(task, self.backend.result_id(job.queue, job_id), job_id, call.args, call.kwargs)
         history = self._history(job) if job.attempt > 1 else []
         attempts = [*recorded_attempts(history, job.attempt - 1), Attempt(self._worker_id, timezone.now())]
-        return dataclasses.replace(with_attempts(result, attempts), status=TaskResultStatus.RUNNING)
+        return changed(result, status=TaskResultStatus.RUNNING, **fields_of_attempts(attempts))
 
     def _attempt(self, job: pg_queen.Job[Any], result: TaskResult) -> Any:
         task_started.send_robust(type(self.backend), task_result=result)
@@ -128,8 +137,7 @@ class TaskRunner:
         return stored
 
     def _finish(self, result: TaskResult, status: TaskResultStatus, value: Any = None, **changes: Any) -> None:
-        result = dataclasses.replace(result, status=status, finished_at=timezone.now(), **changes)
-        set_return_value(result, value)
+        result = changed(result, status=status, finished_at=timezone.now(), _return_value=value, **changes)
         # A receiver's error must not change the outcome, or the task would run again.
         task_finished.send_robust(type(self.backend), task_result=result)
 
@@ -149,6 +157,11 @@ class TaskRunner:
             logger.warning("cannot read the attempts of job %s: %s", job.id, error)
             return []
         return json.loads(history or "[]")
+
+
+@functools.lru_cache(maxsize=100)
+def _warn_once(reason: str) -> None:
+    logger.warning("%s Its jobs are postponed until a worker knows it.", reason)
 
 
 def _leave_to_django(error: BaseException) -> None:

@@ -1,7 +1,7 @@
 """Helpers for an application's tests. They use Django's connection, and so work in the transaction of a TestCase."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, NoReturn
 
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, Task, TaskResult
 from psycopg.pq import TransactionStatus
@@ -91,6 +91,10 @@ def clear_tasks(*, backend: str = DEFAULT_TASK_BACKEND_ALIAS, queues: Iterable[s
 class _TestRunner(TaskRunner):
     def report(self, result: TaskResult, error: BaseException) -> None:
         """The test gets the exception, and expects no mail to ADMINS in its outbox."""
+
+    def refuse_unknown(self, error: LookupError) -> NoReturn:
+        """No deployment will bring the task, so the test fails."""
+        raise error
 
     def call(self, result: TaskResult) -> Any:
         """Undoes a task that breaks the test's transaction. Others keep what they wrote, even if they fail.

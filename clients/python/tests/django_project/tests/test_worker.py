@@ -70,8 +70,16 @@ class RunningWorkerTests(TransactionTestCase):
         self.assertEqual(sorted(line.startswith("mail:") for line in lines), [False, False, True])
 
     def test_a_failure_outside_a_task_is_mailed_too(self):
-        job_id = pg_queen.enqueue(connection, "default", {"task": "shop.tasks.unknown"})
+        job_id = pg_queen.enqueue(connection, "default", {"no": "task"})
         wait_until(lambda: f"mail: [Django] ERROR: job {job_id}" in self.worker.log())
+
+    def test_an_unknown_task_is_postponed_and_uses_no_attempt(self):
+        job_id = pg_queen.enqueue(connection, "default", {"task": "shop.tasks.unknown"}, max_attempts=1)
+        self.addCleanup(pg_queen.cancel_job, connection, "default", job_id)
+        wait_until(lambda: pg_queen.get_job(connection, "default", job_id).last_error)
+        error = pg_queen.get_job(connection, "default", job_id).last_error
+        self.assertRegex(error, r"^postponed: 'shop\.tasks\.unknown' is not a known task")
+        self.assertIn("WARNING 'shop.tasks.unknown' is not a known task", self.worker.log())
 
     def test_a_kept_connection_that_the_server_has_closed_costs_no_attempt(self):
         pid = wait_for(tasks.session.enqueue()).return_value[0]
@@ -178,12 +186,13 @@ class WorkerTests(TransactionTestCase):
         self.assertEqual(wait_for(retried).return_value[2], ["shop.tasks.OutOfStock"])
         self.assertEqual(job_of(elsewhere)["state"], "ready")
 
-    def test_the_worker_assumes_the_role_and_closes_the_connection_after_each_task(self):
+    def test_the_worker_assumes_the_role_for_each_task_on_one_backend(self):
         results = [tasks.session.enqueue() for _ in range(3)]
         with role("worker", "producer", "consumer"), role("member"):
             sql("ALTER ROLE member NOINHERIT; GRANT worker TO member")
             self.burst("--concurrency=1", database={"USER": "member", "OPTIONS": {"assume_role": "worker"}})
-        self.assertEqual(len({wait_for(result).return_value[0] for result in results}), 3)
+        sessions = [wait_for(result).return_value for result in results]
+        self.assertEqual(sessions, [[sessions[0][0], "worker"]] * 3)
         self.assertEqual(job_of(results[0])["attempt_history"][0]["role_name"], "worker")
 
     def test_the_worker_has_the_codec_for_tasks_and_cron_rules(self):

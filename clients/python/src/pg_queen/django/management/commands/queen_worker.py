@@ -1,14 +1,10 @@
-import contextlib
 import logging
-import selectors
 from argparse import ArgumentParser
-from collections.abc import Iterator, Sequence
 from typing import Any
 
 from django.conf import settings
-from django.core.cache import close_caches
 from django.core.management import BaseCommand, CommandError
-from django.db import close_old_connections, connections, reset_queries
+from django.db import connections
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS
 from django.tasks.exceptions import InvalidTaskBackend
 
@@ -19,6 +15,7 @@ from pg_queen._threads import exit_soon
 from pg_queen._worker.prefetched import MOST_PREFETCHED
 
 from ..._backend import QueenBackend, job_priority, queen_backend
+from ..._connections import TaskConnections
 from ..._messages import Call, encode_call
 from ..._runner import TaskRunner, logger, tasks_logger
 from ..._slips import slips_of_worker
@@ -84,7 +81,8 @@ class Command(BaseCommand):
 
         worker_id = process_name("queen_worker")
         app = pg_queen.App(lambda: _connect(backend, worker_id), application=backend.application, codec=backend.codec)
-        app.middleware(_fresh_connections)
+        task_connections = TaskConnections()
+        app.middleware(task_connections.around_task)
         TaskRunner(backend, worker_id).register(app, queues)
         _declare_cron_rules(app, backend, queues)
         connections.close_all()  # system checks and imports may have opened some, which this thread never uses again
@@ -97,6 +95,7 @@ class Command(BaseCommand):
         except pg_queen.Error as error:
             raise CommandError(str(error), returncode=3 if isinstance(error, pg_queen.CannotConnect) else 1) from error
         finally:
+            task_connections.close()
             self._has_left_tasks = bool(worker._loop and worker._loop.has_interrupted)
 
 
@@ -117,31 +116,6 @@ def _connect(backend: QueenBackend, worker_id: str) -> Any:
     if role := backend.connection.settings_dict["OPTIONS"].get("assume_role"):
         connection.execute("SELECT set_config('role', %s, false)", [role])
     return connection
-
-
-@contextlib.contextmanager
-def _fresh_connections(jobs: Sequence[object]) -> Iterator[None]:
-    """Does around a task what Django does around a request."""
-    reset_queries()
-    _close_stale_connections()
-    close_old_connections()
-    try:
-        yield
-    finally:
-        close_old_connections()
-        with contextlib.suppress(Exception):  # the task's work is done, and must not be repeated for this
-            close_caches()
-
-
-def _close_stale_connections() -> None:
-    """An idle connection that has something to read was probably ended by its server, which would cost an attempt."""
-    for conn in connections.all(initialized_only=True):
-        if conn.vendor == "postgresql" and conn.connection is not None and not conn.connection.closed:
-            with selectors.DefaultSelector() as selector:
-                selector.register(conn.connection, selectors.EVENT_READ)
-                is_suspect = bool(selector.select(0))
-            if is_suspect and not conn.is_usable():
-                conn.close()
 
 
 def _declare_cron_rules(app: pg_queen.App, backend: QueenBackend, queues: list[str]) -> None:
