@@ -1,6 +1,7 @@
 """Writes that commit with a step or a completion, and those that only seem to."""
 
 import asyncio
+import threading
 from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from functools import partial
 from types import SimpleNamespace
@@ -87,6 +88,80 @@ def test_a_session_can_begin_commit_and_roll_back(db, q, jobs, drain, table):
     job_id = enqueue(db, q.name, 1)
     drain()
     assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("completed", [1, 3])
+
+
+def test_a_session_needs_no_savepoint_until_it_has_committed(db, q, jobs, drain, table):
+    alchemy, bind, savepoints = need("sqlalchemy"), engine(), []
+    alchemy.event.listen(bind, "savepoint", lambda *_: savepoints.append(1))
+
+    @jobs.work(q.name, transaction=need("sqlalchemy.orm").sessionmaker(bind))
+    def handler(job, session):
+        write(session, table, 1)
+
+    enqueue(db, q.name, 1)
+    drain()
+    assert effects(db, table) == [1] and (not savepoints or alchemy.__version__.startswith("1."))
+
+
+@pytest.mark.parametrize("undo", ["rollback", "close"])
+@pytest.mark.parametrize("has_listener", [False, True])
+def test_a_session_undoes_its_first_writes_but_not_those_of_a_listener(db, q, jobs, drain, table, has_listener, undo):
+    alchemy, bind = need("sqlalchemy"), engine()
+    if has_listener:
+        alchemy.event.listen(bind, "checkout", lambda raw, *_: write(raw, table, 0))
+
+    @jobs.work(q.name, transaction=need("sqlalchemy.orm").sessionmaker(bind))
+    def handler(job, session):
+        write(session, table, 1)
+        with suppress(alchemy.exc.DataError):
+            write(session, table, "1 / 0")
+        getattr(session, undo)()
+        write(session, table, 1 + job.attempt)
+        if job.attempt == 1:
+            raise pg_queen.Retry(0)
+
+    enqueue(db, q.name, 1)
+    drain()
+    assert effects(db, table) == [0] * has_listener + [3]
+
+
+@pytest.mark.parametrize("size, kept", [({}, 10), ({"pool_size": 2}, 2)])
+@pytest.mark.parametrize("as_session", [True, False])
+def test_a_default_engine_keeps_a_connection_for_each_handler(db, q, jobs, as_session, size, kept):
+    bind = need("sqlalchemy").create_engine("postgresql+psycopg2://", future=True, **size)
+    using, together = need("sqlalchemy.orm").sessionmaker(bind) if as_session else bind, threading.Barrier(10)
+    jobs.work(q.name, transaction=using)(lambda job, conn: together.wait())
+    pg_queen.enqueue_many(db, q.name, range(10))
+    pg_queen.Worker(jobs, burst=True).run()
+    assert (bind.pool.checkedin(), bind.pool.checkedout()) == (kept, 0)
+    assert bind.pool.size() + bind.pool._max_overflow == size.get("pool_size", 5) + 10
+    bind.dispose()
+
+
+@pytest.mark.parametrize("driver", ["asyncpg", "psycopg"])
+def test_an_asynchronous_engine_keeps_its_connections_and_its_sessions_roll_back(db, q, jobs, table, driver):
+    alchemy, started, together = need("sqlalchemy.ext.asyncio"), [], asyncio.Event()
+    is_old = need("sqlalchemy").__version__.startswith("1.")
+    bind = alchemy.create_async_engine(f"postgresql+{need('asyncpg' if is_old else driver).__name__}://")
+
+    @jobs.work(q.name, transaction=need("sqlalchemy.orm").sessionmaker(bind, class_=alchemy.AsyncSession))
+    async def handler(job, session):
+        await write(session, table, 1)
+        await session.rollback()
+        await write(session, table, 2)
+        started.append(job)
+        if len(started) == 10:
+            together.set()
+        await together.wait()
+
+    async def main():
+        await pg_queen.Worker(jobs, burst=True).run_async()
+        kept = bind.sync_engine.pool.checkedin()
+        await bind.dispose()
+        return kept
+
+    pg_queen.enqueue_many(db, q.name, range(10))
+    assert (asyncio.run(main()), effects(db, table)) == (10, [2] * 10)
 
 
 @pytest.mark.parametrize("kind", ["psycopg", "session"])

@@ -11,10 +11,13 @@ from functools import cache, partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from psycopg.pq import TransactionStatus
+
 from ._calls import Call, Rows
 from ._transactions import Candidate, choose, examine
 
 _NAME_THE_BIND = 'session.connection(bind_arguments={"mapper": Model})'
+_DEFAULT_POOL_SIZE, _DEFAULT_OVERFLOW = 5, 10
 
 # For each transaction of a session with several binds, the connection that its calls use.
 _joined: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
@@ -97,9 +100,30 @@ def _session_for(registry: Any, create: Callable[[], Any]) -> Any:
     return session
 
 
-def confine(session: Any, conn: Any) -> None:
-    """Makes the session work in savepoints of the connection's transaction, whatever it commits or rolls back."""
-    from sqlalchemy import event
+def keep_connections(conn: Any) -> None:
+    """A default pool opens up to 15 connections but keeps five, so a worker's ten handlers would keep reconnecting.
+
+    This lets it keep all that it opens, for which SQLAlchemy has no public way. Other sizes are the user's choice.
+    """
+    conn = synchronous(conn)
+    engine = getattr(getattr(conn, "bind", conn), "engine", None)
+    pool: Any = getattr(engine, "pool", None)
+    if getattr(pool, "_max_overflow", None) != _DEFAULT_OVERFLOW:
+        return
+    with pool._overflow_lock:
+        if pool.size() == _DEFAULT_POOL_SIZE:
+            pool._pool.maxsize += _DEFAULT_OVERFLOW
+            if of_asyncio := vars(pool._pool).get("_queue"):
+                of_asyncio._maxsize = pool._pool.maxsize
+            pool._overflow -= _DEFAULT_OVERFLOW
+            pool._max_overflow = 0
+
+
+def confine(session: Any, conn: Any, is_lent: bool = False) -> None:
+    """Makes the session work in savepoints of the connection's transaction, whatever it commits or rolls back.
+
+    is_lent says that the connection closes with that transaction.
+    """
 
     def get_bind(*args: Any, **kwargs: Any) -> Any:
         bind = type(session).get_bind(session, *args, **kwargs)
@@ -112,10 +136,42 @@ def confine(session: Any, conn: Any) -> None:
     session.get_bind, _confined[session] = get_bind, conn
     if hasattr(session, "join_transaction_mode"):
         session.join_transaction_mode = "create_savepoint"
+        if is_lent:
+            conn.begin_nested = partial(_first_savepoint, conn)
     else:  # version 1.4
+        from sqlalchemy import event
+
         outer = conn.get_nested_transaction()
         renew_savepoint()
         event.listen(session, "after_transaction_end", renew_savepoint)
+
+
+def _first_savepoint(conn: Any) -> Any:
+    """Saves two round trips, unless something has run that a rollback must keep, such as a listener's SET."""
+    del conn.begin_nested
+    driver = conn.connection.driver_connection
+    if hasattr(driver, "is_in_transaction"):  # asyncpg
+        is_empty = not driver.is_in_transaction()
+    else:
+        is_empty = getattr(getattr(driver, "info", None), "transaction_status", None) == TransactionStatus.IDLE
+    return _TransactionStart(conn) if is_empty else conn.begin_nested()
+
+
+class _TransactionStart:
+    """Stands for a savepoint before the first statement. After a rollback, the driver begins anew by itself."""
+
+    def __init__(self, conn: Any) -> None:
+        self._conn, self.is_active = conn, True
+
+    def commit(self) -> None:
+        self.is_active = False
+
+    def rollback(self) -> None:
+        was_active, self.is_active = self.is_active, False
+        if was_active and not (self._conn.closed or self._conn.invalidated):
+            self._conn.dialect.do_rollback(self._conn.connection)
+
+    close = rollback
 
 
 def _enlisted(session: Any) -> list[Any]:

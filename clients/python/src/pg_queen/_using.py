@@ -69,19 +69,24 @@ class Transaction:
             raise errors[0]
 
     async def _begin(self, stack: AsyncExitStack, is_async: bool) -> bool:
-        is_session = self.is_borrowed and is_of_sqlalchemy(self.conn) and hasattr(self.conn, "flush")
+        if not (self._delivery and is_of_sqlalchemy(self.conn)):
+            return await begin(stack, self.conn, is_async)
+        is_session, is_lent = self.is_borrowed and hasattr(self.conn, "flush"), False
         if is_session and is_async_connection(self.conn) == is_async and not self.conn.in_transaction():
             self._session, bind = self.conn, _sqlalchemy.bind_of(self.conn)
-            self.conn = await _enter(stack, bind.connect(), is_async) if hasattr(bind, "dispose") else bind
-        if self._delivery and is_of_sqlalchemy(self.conn) and _sqlalchemy.is_autocommit(self.conn):
+            is_lent = hasattr(bind, "dispose")
+            self.conn = await _enter(stack, bind.connect(), is_async) if is_lent else bind
+        if _sqlalchemy.is_autocommit(self.conn):
             raise TypeError("an Engine with the isolation level AUTOCOMMIT has no transactions: pass another one")
+        if self.is_borrowed:
+            _sqlalchemy.keep_connections(self.conn)
         was_open = await begin(stack, self.conn, is_async)
         if self._session:
             await _enter(stack, self._session, is_async)  # so that it closes before the transaction ends
             if is_async:
-                await self._session.run_sync(_sqlalchemy.confine, self.conn.sync_connection)
+                await self._session.run_sync(_sqlalchemy.confine, self.conn.sync_connection, is_lent)
             else:
-                _sqlalchemy.confine(self._session, self.conn)
+                _sqlalchemy.confine(self._session, self.conn, is_lent)
         return was_open
 
     async def call(self, function: Callable[..., Any], is_async: bool) -> Any:
