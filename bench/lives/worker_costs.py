@@ -22,7 +22,7 @@ from .applications import Application
 from .harness import (Figures, Meter, Sample, check_count, is_chosen, print_bar, print_table, setting, started,
                       take_turns)
 from .libraries import Makers, clean_up, paced_turns
-from .servers import CURRENT, Failure, Postgres, family_time
+from .servers import Failure, Postgres, family_time
 from .working_jobs import trickle
 
 QUEEN, PACED, REDIS, FLOOR = "queen", "queen, `QUEEN_PACE=100`", "durable Redis", "by hand"
@@ -50,15 +50,15 @@ class Backlog(NamedTuple):
 
 def node_sides(paced: bool = False, **options: int) -> Makers:
     return {
-        QUEEN: lambda stack: apps.node(stack, CURRENT, **options),
-        **({PACED: lambda stack: apps.node(stack, CURRENT, pace=100, **options)} if paced else {}),
+        QUEEN: lambda stack: apps.node(stack, **options),
+        **({PACED: lambda stack: apps.node(stack, pace=100, **options)} if paced else {}),
         REDIS: lambda stack: apps.bullmq_on_redis(stack, True, **options),
     }
 
 
 def celery_sides(**environment: str) -> Makers:
     return {
-        QUEEN: lambda stack: apps.python(stack, "celery", CURRENT, **environment),
+        QUEEN: lambda stack: apps.python(stack, "celery", **environment),
         REDIS: lambda stack: apps.celery_on_redis(stack, True, **environment),
     }
 

@@ -101,12 +101,6 @@ end_of(const QueueRow *queue, const MessageRow *row, JobClaim claim, DeliveryEnd
 	return end == JobEnd::none && verdict == DeliveryEnd::fail ? JobEnd::failed : end;
 }
 
-Jsonb *
-headers_of(const MessageRow *row)
-{
-	return row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
-}
-
 int64
 delay_of(const QueueRow *queue, const MessageRow *row, const JobVerdict *verdict)
 {
@@ -118,14 +112,15 @@ delay_of(const QueueRow *queue, const MessageRow *row, const JobVerdict *verdict
 	if (verdict->end != DeliveryEnd::retry)
 		return 0;
 	/* a framework's retries have delays of their own, and do not lengthen the queue's */
-	return retry_delay_of(&queue->options, Max(row->attempts - job_header_count(headers_of(row), retries_header), 1));
+	return retry_delay_of(&queue->options,
+						  Max(row->attempts - job_header_count(message_row_headers(row), retries_header), 1));
 }
 
 /* People choose a single attempt for work that must not be repeated. */
 bool
 may_start_again(const QueueRow *queue, const MessageRow *row)
 {
-	const int32 own = job_header_count(headers_of(row), max_attempts_header);
+	const int32 own = job_header_count(message_row_headers(row), max_attempts_header);
 
 	if (row->tag.phase == DeliveryPhase::unstarted)
 		return true;
@@ -136,7 +131,7 @@ void
 revise(const MessageTable *messages, const QueueRow *queue, MessageRow *row, const JobRevision *revision)
 {
 	const Datum content = revision->message != 0 ? revision->message : revision->payload;
-	Jsonb *headers = headers_of(row);
+	Jsonb *headers = message_row_headers(row);
 
 	/* other consumers trust a job as much as its producer */
 	Entrance entrance = entrance_of_role(GetUserId(), "enqueue_many", name_from_cstring(queue->name));
@@ -219,8 +214,9 @@ extend(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker)
 bool
 is_void(const ReceiptReader *reader, const JobVerdict *verdict)
 {
-	return verdict->end != DeliveryEnd::extend && verdict->phase != DeliveryPhase::once &&
-		   delivery_is_void(reader->row.tag);
+	const bool is_stopped_once = verdict->end == DeliveryEnd::interrupt && verdict->phase == DeliveryPhase::once;
+
+	return verdict->end != DeliveryEnd::extend && !is_stopped_once && delivery_is_void(reader->row.tag);
 }
 
 ReportAnswer
@@ -310,6 +306,12 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 
 	const bool was_attempt = said != DeliveryEnd::requeue && said != DeliveryEnd::postpone;
 
+	/* a stop uses no attempt, so nothing else would show a job that each deployment restarts */
+	if (said != DeliveryEnd::requeue)
+		(void) interruptions_forget(&row);
+	else if (verdict->end == DeliveryEnd::interrupt && !verdict->keeps_place &&
+			 row.tag.phase != DeliveryPhase::unstarted)
+		interruptions_add(&row);
 	if (!was_attempt)
 		message_uncount_attempt(&row);
 	else
