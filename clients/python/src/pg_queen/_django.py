@@ -178,6 +178,10 @@ def watch_writes(alias: str, notice: Callable[[Any], None]) -> Iterator[None]:
         yield
 
 
+def has_one_alias() -> bool:
+    return len(sys.modules["django.db"].connections.settings) == 1
+
+
 def is_same_database(conn: Any, own: Any) -> bool:
     if conn.vendor != "postgresql" or conn.connection.info.server_version != own.connection.info.server_version:
         return False

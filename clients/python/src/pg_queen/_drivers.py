@@ -9,7 +9,7 @@ import re
 import socket
 import sys
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import AsyncExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from functools import wraps
 from typing import Any, Concatenate, NoReturn, ParamSpec, TypeAlias, TypeVar
 from weakref import WeakKeyDictionary
@@ -19,6 +19,7 @@ from psycopg.conninfo import conninfo_to_dict
 from psycopg.rows import tuple_row
 
 from . import _django, _sqlalchemy
+from ._blocks import Blocks
 from ._calls import Call, Rows
 from ._codec import DEFAULT, CodecOption, defaulting_to
 from ._running import note_sent
@@ -88,7 +89,7 @@ def _is_async_sqlalchemy(conn: object) -> bool:
 
 
 def is_of_sqlalchemy(conn: object) -> bool:
-    return _is_sqlalchemy(conn) or _is_async_sqlalchemy(conn)
+    return "sqlalchemy" in sys.modules and (_is_sqlalchemy(conn) or _is_async_sqlalchemy(conn))
 
 
 def is_async_connection(conn: object) -> bool:
@@ -164,7 +165,7 @@ def commits_at_once(conn: Connection) -> bool:
     return is_django(conn) and _django.commits_at_once(conn)
 
 
-async def begin(stack: AsyncExitStack, conn: Connection, is_async: bool) -> bool:
+async def begin(stack: Blocks, conn: Connection, is_async: bool) -> bool:
     """Adds a transaction to the stack. If the connection is in one already, adds a savepoint and returns true."""
     block: Any
     if isinstance(conn, psycopg.AsyncConnection if is_async else psycopg.Connection):
@@ -183,7 +184,7 @@ async def begin(stack: AsyncExitStack, conn: Connection, is_async: bool) -> bool
         raise _refusal(conn)
     if is_async:
         # The drivers do not undo a BEGIN that is cancelled, and later steps would join a transaction that never ends.
-        entry = asyncio.create_task(stack.enter_async_context(block))
+        entry = asyncio.create_task(stack.enter_async(block))
         try:
             await asyncio.shield(entry)
         except asyncio.CancelledError:
@@ -191,7 +192,7 @@ async def begin(stack: AsyncExitStack, conn: Connection, is_async: bool) -> bool
                 await entry
             raise
     else:
-        stack.enter_context(block)
+        stack.enter(block)
     return is_open
 
 

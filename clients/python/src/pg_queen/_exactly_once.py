@@ -44,6 +44,8 @@ def in_django_transaction(function: Callable[[Any], Any]) -> Callable[[Any], obj
 
 def confined(function: Callable[[], Any], own: Any) -> Any:
     """Calls a function with @exactly_once, whose promise holds only for writes on Django's connection own."""
+    if _django.has_one_alias():
+        return function()
     refusals: list[Fail] = []
 
     @cache

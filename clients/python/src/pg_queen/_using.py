@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing, contextmanager
+from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager
 from functools import partial
 from typing import Any, TypeAlias
 
 import psycopg
 
 from . import _django, _sqlalchemy
+from ._blocks import Blocks
 from ._drivers import (
     Connection,
     Router,
@@ -45,30 +46,23 @@ class Transaction:
 
     @asynccontextmanager
     async def open(self, is_async: bool, is_test: bool) -> AsyncIterator[None]:
-        errors: list[BaseException] = []
-
-        def note(_: object, error: BaseException | None, __: object) -> None:
-            if error is not None:
-                errors.append(error)
-
-        async with AsyncExitStack() as lending:
+        async with Blocks() as stack:
             if self.is_borrowed:
-                self.conn = await _borrow(lending, self.using, self._delivery, is_async)
-            lent = self.conn if self.is_borrowed else None
-            lending.push(note)
-            async with AsyncExitStack() as stack:
-                was_open = await self._begin(stack, is_async)
-                self.has_joined = was_open and self.conn is not lent
-                stack.push(note)
-                yield
-            # A lender that has begun the transaction, if only with a SET, may close it without a commit.
-            is_in_block = getattr(lent, "_num_transactions", 0)  # of psycopg, which commits that itself
-            if was_open and hasattr(lent, "commit") and not (self.has_joined or is_in_block or is_test or errors):
-                await called(self.conn.commit, is_async)
-        if errors:  # the lender or the driver has swallowed it
-            raise errors[0]
+                self.conn = await _borrow(stack, self.using, self._delivery, is_async)
+            lent, needs_commit = self.conn if self.is_borrowed else None, False
 
-    async def _begin(self, stack: AsyncExitStack, is_async: bool) -> bool:
+            async def commit(error: BaseException | None) -> None:
+                if needs_commit and error is None and not getattr(lent, "_num_transactions", 0):  # psycopg ends these
+                    await called(self.conn.commit, is_async)
+
+            stack.on_exit(commit, is_async=True)
+            was_open = await self._begin(stack, is_async)
+            self.has_joined = was_open and self.conn is not lent
+            # A lender that has begun the transaction, if only with a SET, may close it without a commit.
+            needs_commit = was_open and hasattr(lent, "commit") and not (self.has_joined or is_test)
+            yield
+
+    async def _begin(self, stack: Blocks, is_async: bool) -> bool:
         if not (self._delivery and is_of_sqlalchemy(self.conn)):
             return await begin(stack, self.conn, is_async)
         is_session, is_lent = self.is_borrowed and hasattr(self.conn, "flush"), False
@@ -103,21 +97,22 @@ async def called(function: Callable[[], Any], is_async: bool) -> Any:
     return await value if is_async and inspect.isawaitable(value) else value
 
 
-async def _enter(stack: AsyncExitStack, block: Any, is_async: bool) -> Any:
+async def _enter(stack: Blocks, block: Any, is_async: bool) -> Any:
     if not hasattr(block, "__aenter__" if is_async else "__enter__"):
         wanted = "an asynchronous" if is_async else "a synchronous"
         raise TypeError(f"this transaction needs {wanted} connection or session, not a {type(block).__name__}")
-    return await stack.enter_async_context(block) if is_async else stack.enter_context(block)
+    return await stack.enter_async(block) if is_async else stack.enter(block)
 
 
-async def _borrow(stack: AsyncExitStack, using: Any, delivery: object, is_async: bool) -> Connection:
+async def _borrow(stack: Blocks, using: Any, delivery: object, is_async: bool) -> Connection:
     if isinstance(using, Router):
         cluster: Any = using
         return await _enter(stack, (cluster.transaction_async if is_async else cluster.transaction)(delivery), is_async)
     if is_of_sqlalchemy(using):  # a scoped session
-        return await _enter(stack, stack.enter_context(_sqlalchemy.new_session(using.registry)), is_async)
+        return await _enter(stack, stack.enter(_sqlalchemy.new_session(using.registry)), is_async)
     if hasattr(using, "getconn") and not hasattr(using, "connection"):  # a pool of psycopg2
-        stack.callback(using.putconn, conn := using.getconn())
+        conn = using.getconn()
+        stack.on_exit(lambda _: using.putconn(conn))
         return conn
     # These are of an Engine, and of the pools of psycopg and asyncpg.
     lend = next((getattr(using, it) for it in ("connect", "connection", "acquire") if hasattr(using, it)), using)
@@ -127,7 +122,7 @@ async def _borrow(stack: AsyncExitStack, using: Any, delivery: object, is_async:
     if is_async and inspect.iscoroutine(block):
         block = await block
     if is_async and hasattr(block, "is_in_transaction"):  # a connection of asyncpg is no context manager
-        stack.push_async_callback(block.close)
+        stack.on_exit(lambda _: block.close(), is_async=True)
         return block
     return await _enter(stack, closing(block) if is_psycopg2(block) else block, is_async)
 
