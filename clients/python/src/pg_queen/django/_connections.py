@@ -6,6 +6,7 @@ connect() of any thread gets it. Django then sets it up and sends connection_cre
 
 import contextlib
 import dataclasses
+import os
 import selectors
 import threading
 from collections import defaultdict
@@ -48,7 +49,7 @@ class _Session:
 
     def is_usable(self, params: dict[str, Any]) -> bool:
         now = monotonic()
-        if now >= self.expires_at or params != self.params or _has_input(self.raw):
+        if now >= self.expires_at or params != self.params or self.raw.closed or _has_input(self.raw):
             return False
         if now - (self.idle_since or 0) > _TRUSTED_FOR:
             try:
@@ -64,6 +65,7 @@ class TaskConnections:
         self._idle: defaultdict[str, list[_Session]] = defaultdict(list)  # by alias; the last was used last
         self._behind_pooler: set[str] = set()
         self._is_closed = False
+        self._pid = os.getpid()
         self._thread = threading.local()
 
     @contextlib.contextmanager
@@ -102,6 +104,8 @@ class TaskConnections:
                     conn.get_new_connection = partial(self._lend, conn, conn.get_new_connection, self._thread.sessions)
 
     def _lend(self, conn: Any, connect: Callable[..., Any], lent: dict[str, _Session], params: dict[str, Any]) -> Any:
+        if os.getpid() != self._pid:  # a task has forked, and the idle sessions are the parent's
+            return connect(params)
         while (session := self._take_idle(conn.alias)) and not session.is_usable(params):
             session.raw.close()
         if session:

@@ -111,6 +111,11 @@ class ConnectionTests(TransactionTestCase):
         with mock.patch.dict(connections["default"].settings_dict["OPTIONS"], application_name="other"):
             self.assertEqual(len({first, second, self.task(backend)}), 3)
 
+    def test_a_forked_process_gets_no_session_of_its_parent(self):
+        pid = self.task(backend)
+        with mock.patch("os.getpid", return_value=0):
+            self.assertNotEqual(self.task(backend), pid)
+
     def test_behind_a_pooler_a_connection_is_closed_instead_of_reset(self):
         with (
             mock.patch.object(psycopg.ConnectionInfo, "backend_pid", 1),  # a pooler makes one up
