@@ -1,7 +1,7 @@
 """python_app.py LIBRARY [STEPS WAITS]: an application with default settings.
 
 ../applications.py has the commands. LIBRARY is celery, pg_queen or bare; or for jobs that run exactly once, psycopg,
-sqlalchemy or django. Celery heeds the variables PROCESSES and ACKS_LATE. With BY_HAND=1, a loop replaces queen's worker.
+sqlalchemy or django. Celery heeds the variables PROCESSES and ACKS_LATE. BY_HAND=1 replaces the worker with a loop.
 """
 import json
 import mmap
