@@ -14,7 +14,6 @@
 #include "base/text.h"
 #include "cluster/links.h"
 #include "command/help.h"
-#include "worker/witness.h"
 
 namespace queen::cli
 {
@@ -89,8 +88,6 @@ run(std::span<char *> argv)
 		return print("queen " QUEEN_VERSION "\n");
 	if (words.size() == 1 && (words[0] == "--help" || words[0] == "-?" || words[0] == "-h" || words[0] == "help"))
 		return print(help_overview());
-	if (words.size() == 1 && words[0] == Witness::argument)
-		Witness::testify();
 	if (words.size() == 2 && words[0] == "help")
 		return print(help_of(command_named(words[1])));
 	while (at < words.size() && words[at].starts_with('-'))

@@ -4,6 +4,8 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <charconv>
+#include <cstring>
 #include <ctime>
 #include <set>
 #include <utility>
@@ -83,9 +85,9 @@ time_now(bool in_full)
 }
 
 std::string
-json_line(const Task &task, const char *outcome)
+json_line(const Lease &lease, const char *outcome)
 {
-	const Delivery &delivery = task.delivery;
+	const Delivery &delivery = lease.delivery;
 	std::string line = "{\"time\":\"" + time_now(true) + "\"";
 	const auto add = [&](const char *name, const std::string &value, bool is_text = true) {
 		((line += ",\"") += name) += "\":";
@@ -103,16 +105,16 @@ json_line(const Task &task, const char *outcome)
 	add("msg_offset", delivery.offset, false);
 	add("attempt", delivery.attempt, false);
 	add("outcome", outcome);
-	add("duration", fmt::format("{:.6f}", std::chrono::duration<double>(task.duration).count()), false);
-	add("error", task.verdict.error);
+	add("duration", fmt::format("{:.6f}", std::chrono::duration<double>(lease.duration).count()), false);
+	add("error", lease.verdict.error);
 	add("type", delivery.type);
 	return line + "}\n";
 }
 
 std::string
-text_line(const Task &task, const char *outcome)
+text_line(const Lease &lease, const char *outcome)
 {
-	const Delivery &delivery = task.delivery;
+	const Delivery &delivery = lease.delivery;
 	const std::string_view word = outcome;
 	const Colour colour = word == "completed" ? Colour::green : word == "dead" ? Colour::red : Colour::yellow;
 	const std::string place = delivery.is_job() ? delivery.key : delivery.partition + "@" + delivery.offset;
@@ -120,9 +122,9 @@ text_line(const Task &task, const char *outcome)
 
 	return time_now(false) + "  " + coloured(fmt::format("{:9}", word), colour) + column(delivery.queue) +
 		   column(delivery.message_id) + column(delivery.type) + column(place) +
-		   column(human_duration(std::chrono::duration<double>(task.duration).count())) +
+		   column(human_duration(std::chrono::duration<double>(lease.duration).count())) +
 		   column(delivery.attempt != "1" || word == "failed" ? "attempt " + delivery.attempt : "") +
-		   column(std::string(error_headline(task.verdict.error))) + "\n";
+		   column(std::string(error_headline(lease.verdict.error))) + "\n";
 }
 
 /* The manual of 1.4 tells users to pass this. A worker that had it derived its idempotency keys before the update, too. */
@@ -137,6 +139,20 @@ has_defaults_option(const Arguments &arguments)
 									 arguments.has("defaults") ? "option --defaults" : "QUEEN_DEFAULTS"),
 						 "It is no longer needed: remove it.");
 	return !value.empty();
+}
+
+std::optional<int>
+pace_of_environment()
+{
+	const char *text = std::getenv("QUEEN_PACE");
+	int pace = -1;
+
+	if (text == nullptr || *text == '\0')
+		return std::nullopt;
+	if (*std::from_chars(text, text + std::strlen(text), pace).ptr != '\0' || pace < 0 || pace > 1000)
+		throw UsageError(fmt::format("invalid value \"{}\" for QUEEN_PACE", text),
+						 "Give a number of milliseconds from 0 to 1000.");
+	return pace;
 }
 
 /* A worker may be deployed before the extension is updated. Returns null if it is stopped while it waits for that. */
@@ -181,6 +197,7 @@ run_work(const Arguments &arguments)
 		.until_empty = arguments.has("until-empty"),
 		.stop_timeout = arguments.duration("stop-timeout", 25s),
 		.timeout = arguments.has("timeout") ? std::optional(arguments.duration("timeout", 0s)) : std::nullopt,
+		.pace_ms = pace_of_environment(),
 		.posts_to_url = arguments.has("url"),
 		.reads_needs = arguments.choice("needs", {"header", "body", "none"}) != "none",
 		.results = arguments.choice("results", {"all", "needed", "none"}),
@@ -243,7 +260,8 @@ const CommandEntry work_entry({
 		"response. Any other answer makes a dead letter of a job that others need. A job that needs others gets their "
 		"results by name, in the file QUEEN_NEEDS_FILE or as --needs says.\n"
 		"On a proxy, the worker connects to every node, and shares its concurrency among them.\n"
-		"With QUEEN_HEALTH=[HOST:]PORT, it answers GET /live and GET /ready.\n"
+		"With QUEEN_HEALTH=[HOST:]PORT, it answers GET /live and GET /ready. QUEEN_PACE sets the milliseconds "
+		"between takes while messages trickle in (default: 25).\n"
 		"After SIGTERM, SIGINT or SIGHUP, the worker takes no more messages, and lets those in progress finish. "
 		"SIGTSTP does the same without a deadline, and the worker stays until it is stopped.",
 	.options =

@@ -10,15 +10,15 @@ namespace
 {
 
 Verdict
-verdict_of(Handler &handler, const Task &task, const Bell &bell)
+verdict_of(Handler &handler, const Lease &lease, const Bell &bell)
 {
-	if (Clock::now() >= task.held_until.load())
+	if (Clock::now() >= lease.held_until.load())
 		return {Verdict::unstarted, lease_ran_out};
-	if (!task.delivery.needs_error.empty())
-		return {Verdict::failed, "could not read the results of the jobs that it needs: " + task.delivery.needs_error};
+	if (!lease.delivery.needs_error.empty())
+		return {Verdict::failed, "could not read the results of the jobs that it needs: " + lease.delivery.needs_error};
 	try
 	{
-		return handler.handle(task, bell);
+		return handler.handle(lease, bell);
 	}
 	catch (const std::exception &error)
 	{
@@ -50,8 +50,8 @@ Crew::dismiss()
 	}
 	for (Member &member : members_)
 	{
-		if (member.task != nullptr)
-			member.task->held_until = Clock::time_point();
+		if (member.lease != nullptr)
+			member.lease->held_until = Clock::time_point();
 		member.bell.ring();
 		member.assigned.notify_one();
 	}
@@ -68,34 +68,34 @@ Crew::busy() const
 }
 
 void
-Crew::start(Task &task)
+Crew::start(Lease &lease)
 {
-	Member &member = *std::find_if(members_.begin(), members_.end(), [](Member &one) { return one.task == nullptr; });
+	Member &member = *std::find_if(members_.begin(), members_.end(), [](Member &one) { return one.lease == nullptr; });
 
 	if (!member.thread.joinable())
 		member.thread = std::thread([this, &member] { serve(member); });
 	{
 		const std::lock_guard lock(mutex_);
 
-		member.task = &task;
+		member.lease = &lease;
 		member.is_done = false;
 	}
-	task.bell = &member.bell;
+	lease.bell = &member.bell;
 	busy_++;
 	member.assigned.notify_one();
 }
 
-std::vector<Task *>
+std::vector<Lease *>
 Crew::collect()
 {
 	const std::lock_guard lock(mutex_);
-	std::vector<Task *> done;
+	std::vector<Lease *> done;
 
 	for (Member &member : members_)
-		if (member.task != nullptr && member.is_done)
-			done.push_back(std::exchange(member.task, nullptr));
-	for (Task *task : done)
-		task->bell = nullptr;
+		if (member.lease != nullptr && member.is_done)
+			done.push_back(std::exchange(member.lease, nullptr));
+	for (Lease *lease : done)
+		lease->bell = nullptr;
 	busy_ -= done.size();
 	return done;
 }
@@ -104,9 +104,9 @@ void
 Crew::interrupt(const char *reason)
 {
 	for (Member &member : members_)
-		if (member.task != nullptr)
+		if (member.lease != nullptr)
 		{
-			member.task->interrupt(reason);
+			member.lease->interrupt(reason);
 			member.bell.ring();
 		}
 }
@@ -118,16 +118,16 @@ Crew::serve(Member &member)
 
 	for (;;)
 	{
-		member.assigned.wait(lock, [&] { return is_ending_ || (member.task != nullptr && !member.is_done); });
+		member.assigned.wait(lock, [&] { return is_ending_ || (member.lease != nullptr && !member.is_done); });
 		if (is_ending_)
 			return;
 
-		Task &task = *member.task;
+		Lease &lease = *member.lease;
 		const Clock::time_point start = Clock::now();
 
 		lock.unlock();
-		task.verdict = verdict_of(*member.handler, task, member.bell);
-		task.duration = Clock::now() - start;
+		lease.verdict = verdict_of(*member.handler, lease, member.bell);
+		lease.duration = Clock::now() - start;
 		lock.lock();
 		member.is_done = true;
 		bell_.ring();

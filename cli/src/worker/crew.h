@@ -8,7 +8,7 @@
 #include <mutex>
 #include <thread>
 
-#include "worker/task.h"
+#include "worker/lease.h"
 
 namespace queen::cli
 {
@@ -16,17 +16,17 @@ namespace queen::cli
 class Crew
 {
   public:
-	/* The bell rings when a task has its verdict. */
+	/* The bell rings when a lease has its verdict. */
 	Crew(size_t size, const HandlerFactory &make_handler, const Bell &bell);
 	~Crew();
 
 	/* Kills what still runs, as the destructor does. */
 	void dismiss();
 
-	/* Tasks count until they are collected. */
+	/* Leases count until they are collected. */
 	size_t busy() const;
-	void start(Task &task);
-	std::vector<Task *> collect();
+	void start(Lease &lease);
+	std::vector<Lease *> collect();
 
 	/* Ask all work to end. */
 	void interrupt(const char *reason);
@@ -37,7 +37,7 @@ class Crew
 		std::unique_ptr<Handler> handler;
 		Bell bell;
 		std::condition_variable assigned;
-		Task *task = nullptr;
+		Lease *lease = nullptr;
 		bool is_done = false;
 		std::thread thread;
 	};

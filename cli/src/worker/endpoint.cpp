@@ -180,36 +180,36 @@ class EndpointHandler : public Handler
 	}
 
 	Verdict
-	handle(const Task &task, const Bell &bell) override
+	handle(const Lease &lease, const Bell &bell) override
 	{
-		if (const std::optional<Verdict> refusal = refuse_needs(task.delivery))
+		if (const std::optional<Verdict> refusal = refuse_needs(lease.delivery))
 			return *refusal;
 
-		const std::string wrapped = endpoint_->options.needs == "body" ? with_needs(task.delivery) : "";
-		const std::string &content = wrapped.empty() ? task.delivery.body : wrapped;
-		const HeaderList headers = headers_for(task.delivery, content);
-		const Milliseconds timeout = task.delivery.time_limit;
+		const std::string wrapped = endpoint_->options.needs == "body" ? with_needs(lease.delivery) : "";
+		const std::string &content = wrapped.empty() ? lease.delivery.body : wrapped;
+		const HeaderList headers = headers_for(lease.delivery, content);
+		const Milliseconds timeout = lease.delivery.time_limit;
 
 		body_.clear();
 		received_ = 0;
-		most_received_ = longest_response + (task.delivery.wants_result ? longest_result : 0);
+		most_received_ = longest_response + (lease.delivery.wants_result ? longest_result : 0);
 		was_sent_ = false;
 		set(CURLOPT_TIMEOUT_MS, static_cast<long>(std::min<std::int64_t>(timeout.count(), INT32_MAX)));
 		set(CURLOPT_HTTPHEADER, headers.get());
 		set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(content.size()));
 		set(CURLOPT_POSTFIELDS, content.data());
 
-		const std::optional<CURLcode> result = transfer(task, bell);
+		const std::optional<CURLcode> result = transfer(lease, bell);
 		const long status = number(CURLINFO_RESPONSE_CODE);
 
 		/* the status is the answer, whatever has become of the body */
 		if (received_ > 0 && status >= 200 && status < 300)
-			return completed_with(task.delivery, body_, result == CURLE_OK);
+			return completed_with(lease.delivery, body_, result == CURLE_OK);
 		if (received_ > 0 && status >= 300)
 			return after_response(status);
 		if (!result)
 			return {was_sent_ ? Verdict::interrupted : Verdict::unstarted,
-					task.interruption != nullptr ? task.interruption.load() : lease_ran_out};
+					lease.interruption != nullptr ? lease.interruption.load() : lease_ran_out};
 
 		const long system_error = number(CURLINFO_OS_ERRNO);
 		std::string error =
@@ -330,14 +330,14 @@ class EndpointHandler : public Handler
 		return list;
 	}
 
-	/* Returns nothing if the task was interrupted, which closes the connection. */
+	/* Returns nothing if the lease was interrupted, which closes the connection. */
 	std::optional<CURLcode>
-	transfer(const Task &task, const Bell &bell)
+	transfer(const Lease &lease, const Bell &bell)
 	{
 		std::optional<CURLcode> result;
 
 		curl_multi_add_handle(multi_.get(), easy_.get());
-		for (int count = 0; !result && task.interruption == nullptr && Clock::now() < task.held_until.load();)
+		for (int count = 0; !result && lease.interruption == nullptr && Clock::now() < lease.held_until.load();)
 		{
 			curl_waitfd changed = {bell.get(), CURL_WAIT_POLLIN, 0};
 
@@ -346,7 +346,7 @@ class EndpointHandler : public Handler
 			else if (const CURLMsg *done = curl_multi_info_read(multi_.get(), &count))
 				result = done->data.result;
 			else
-				curl_multi_poll(multi_.get(), &changed, 1, milliseconds_until(task.held_until), nullptr);
+				curl_multi_poll(multi_.get(), &changed, 1, milliseconds_until(lease.held_until), nullptr);
 			if (changed.revents != 0)
 				bell.clear();
 		}

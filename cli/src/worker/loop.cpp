@@ -1,9 +1,7 @@
 /*
- * loop.cpp: a worker's dealings with one server. See loop.h.
+ * loop.cpp: a worker's loop on one server. See loop.h, and docs/reference/writing-a-worker.md.
  *
- * It takes no more than can start at once, so nothing waits here that another worker could do. It names one queue in each
- * take, because only the worker knows how many of its slots each queue occupies. While short jobs follow each other closely
- * and none is running, it lingers instead: one statement reports the last, waits a moment, and takes the next.
+ * It takes no more than can start at once, so nothing waits here that another worker could do.
  */
 #include "worker/loop.h"
 
@@ -11,7 +9,7 @@
 
 #include <cstring>
 
-#include "worker/queues.h"
+#include "worker/signature.h"
 
 namespace queen::cli
 {
@@ -21,21 +19,15 @@ namespace
 
 using namespace std::chrono_literals;
 
-/* While some queues keep the worker busy, it looks this often whether the others have messages. */
-constexpr Milliseconds look_interval = 100ms;
-
-/* The log shows an outcome, and a request to stop is followed, only when the statement that lingers has ended. */
-constexpr Milliseconds linger_time = 100ms;
-
-/* A job that ends within this time needs no wait beside it. */
-constexpr Milliseconds short_job_time = 15ms;
-
-/* A rollback costs all messages of its statement an attempt, so after one, they are taken singly for so long. */
-constexpr std::chrono::minutes wary_time(5);
+/* How long a call may sleep. The log shows an outcome only after the call that reports it, so that one is brief. */
+constexpr Milliseconds idle_wait = 30s;
+constexpr Milliseconds watchful_wait = 5s;
+constexpr Milliseconds brief_wait = 100ms;
 
 constexpr Milliseconds longest_retry_with_leases = 250ms;
+constexpr Milliseconds request_time_limit = 1min;
 
-constexpr const char *no_answer = "the database does not answer";
+constexpr const char *query_canceled = "57014";
 
 /* Rights or settings are wrong, or the extension is gone, and waiting will not fix that. */
 bool
@@ -75,140 +67,395 @@ trying_again(const std::string &text)
 	return text.substr(0, text.find("\n\t")) + "; trying again";
 }
 
+bool
+is_held(const Lease &lease)
+{
+	return !lease.is_lost && Clock::now() < lease.held_until.load();
+}
+
+void
+put_off_verdict(Lease &lease)
+{
+	lease.report_at = Clock::now() + retry_pause(++lease.refusals);
+}
+
+const char *
+outcome_of(const Lease &lease, const std::string &status)
+{
+	if (status == "done")
+		return lease.verdict.kind == Verdict::completed ? "completed" : "returned";
+	if (status == "dead")
+		return "dead";
+	if (status == "retrying")
+		return "failed";
+	return status == "lost" && lease.is_in_doubt ? "unknown" : "lost";
+}
+
 } // namespace
 
 Loop::Loop(const Server &server, const WorkerIdentity &identity, Slots &slots, std::shared_ptr<Connection> connection)
 	: server_(server), options_(server.options), slots_(slots), protocol_(options_, identity, server.node),
-	  leases_(server_, slots, [this](const Task &task, const char *outcome) { end(task, outcome); }),
-	  connection_(std::move(connection)), sources_(server_, protocol_), was_connected_(connection_ != nullptr),
-	  witness_(identity.id), waiter_(server_, protocol_, account.bell)
+	  sources_(server_, protocol_), connection_(std::move(connection)), was_connected_(connection_ != nullptr),
+	  waker_(server_, protocol_)
 {
-	slots_.join(account);
+	slots_.join(*this);
 }
 
 bool
 Loop::is_done() const
 {
-	return has_said_goodbye_ || (leases_.empty() && server_.has_left());
+	return has_stopped_ || (held_.empty() && server_.has_left());
 }
 
-Clock::time_point
-Loop::step()
+void
+Loop::round()
 {
-	alarm_ = {};
-	collect();
-	hear_waiter();
-	if (slots_.takes_no_more() && protocol_.stage == Protocol::working)
+	Milliseconds pause{};
+
+	forget_ended();
+	/* a goodbye is not worth a new connection, unless it gives back what an unanswered call has taken */
+	if (slots_.is_stopping() && held_.empty() && !may_have_taken_ && (!connection_ || !has_declared_))
+		has_stopped_ = true;
+	try
 	{
-		protocol_.stage = Protocol::stopping;
-		must_report_ = true;
+		if (!is_done())
+			pause = make_call();
 	}
-	if (slots_.is_stopping() && protocol_.stage == Protocol::stopping && leases_.empty() && !protocol_.has_unanswered())
-		say_goodbye();
-	else if (alarm_.is_due(retry_at_))
-		try
-		{
-			use_database();
-		}
-		catch (const Error &error)
-		{
-			recover_from(error);
-		}
-	account.is_connected = connection_ != nullptr;
-	account.is_taking = protocol_.has_unanswered();
-	return alarm_.time;
-}
-
-void
-Loop::collect()
-{
-	for (Task *task : slots_.collect(account))
+	catch (const Error &error)
 	{
-		Source &source = sources_[task->source];
-
-		source.running--;
-		/* the call that reports it can take the partition's next message */
-		source.is_ready |= !task->delivery.is_job();
-		task->is_decided = true;
+		pause = recover_from(error);
 	}
-	leases_.drop_lost();
+	is_connected = connection_ != nullptr;
+	rest(is_done() ? 0ms : pause);
 }
 
 void
-Loop::end(const Task &task, const char *outcome)
+Loop::hurry(Clock::time_point time)
 {
-	sources_[task.source].is_ready |= !task.delivery.is_job();
-	count_at_ = {};
-	slots_.finish(task, outcome);
+	const std::lock_guard lock(mutex_);
+
+	if (time >= due_at_)
+		return;
+	due_at_ = time;
+	if (may_sleep_)
+		waker_.wake_at(time);
+	hurried_.notify_one();
 }
 
+/* Only a completion may wait for the next call: after a failure, that call may offer slots that the throttle has closed. */
 void
-Loop::hear_waiter()
+Loop::finish(Lease &lease)
 {
-	for (const Waiter::News &news : waiter_.take_news())
-	{
-		const std::string trouble = news.error ? news.error->what() : "";
+	const Milliseconds patience = lease.verdict.kind == Verdict::completed ? lease.delivery.report_time : 0ms;
 
-		note_requests(news.reply);
-		if (news.is_of_queues)
-		{
-			note_queues(news.reply);
-			/* a message that cannot be taken must not make the worker spin */
-			vain_waits_ = news.reply.ready.empty() ? 0 : vain_waits_ + 1;
-			wait_at_ = Clock::now() + std::min(std::max(vain_waits_ - 3, 0) * 5ms, look_interval);
-		}
-		/* The server may have cut the leases. The other connection restores them, or finds out what is wrong. */
-		if (news.error)
-		{
-			must_report_ = must_look_ = true;
-			slots_.note_trouble(account, no_answer);
-		}
-		if (std::exchange(waiter_trouble_, trouble) != trouble && news.error && trouble_.empty() &&
-			!is_fatal(*news.error) && !slots_.is_stopping())
-			server_.warn(trying_again(trouble));
-	}
+	/* from here on, the loop may destroy the lease */
+	lease.has_ended = true;
+	hurry(Clock::now() + patience);
 }
 
-void
-Loop::note_requests(const Reply &reply)
+/* Returns the time until the next call. */
+Milliseconds
+Loop::make_call()
 {
-	must_declare_ |= reply.must_declare;
-	if (reply.needs_witness && connection_)
-		witness_.start(*connection_);
-}
-
-void
-Loop::use_database()
-{
-	const bool is_working = protocol_.stage == Protocol::working;
-
 	/* leases are worth a try, since it may be away only for the proxy */
-	if (leases_.empty() && server_.is_away())
+	if (held_.empty() && server_.is_away())
 		throw ConnectionError("it is away or out of date");
 	reconnect();
-	if (must_report_ && has_declared_)
-		report();
-	if (must_declare_ && (!has_declared_ || alarm_.is_due(declare_at_)))
+	if (must_declare_)
 		declare();
-	if (is_working && must_look_)
-		look(false);
-	if (is_working && !server_.is_away())
-		take();
-	else
-	{
-		slots_.withdraw(account);
-		waiter_.park();
-	}
-	report();
-	if (is_working)
+
+	const Call call = next_call();
+	Reply reply = send(call);
+
+	absorb(call, reply);
+	if (call.stage == Call::working)
 		sources_.check_rights();
-	if (failures_ > 0)
+	if (options_.until_empty && call.stage == Call::working && call.timeout == 0ms && held_.empty() && !is_ready_ &&
+		Clock::now() >= count_at_)
+		count_messages();
+	if (!warning_.empty())
 		server_.log.note(server_.node ? fmt::format("node {} answers again", *server_.node)
 									  : "the database answers again");
 	failures_ = 0;
-	refused_at_ = account.needs_restart_at = never;
-	trouble_.clear();
-	slots_.note_trouble(account, nullptr);
+	refused_at_ = needs_restart_at = never;
+	warning_.clear();
+	slots_.note_trouble(*this, nullptr);
+	/* the slots that the shares have left empty are for any queue */
+	return !call.shares.empty() && reply.deliveries.size() < call.slots ? 0ms : reply.rest;
+}
+
+Call
+Loop::next_call()
+{
+	Call call = {.take = ++take_, .seen = seen_};
+
+	if (slots_.takes_no_more())
+		call.stage = slots_.is_stopping() && held_.empty() ? Call::stopped : Call::stopping;
+
+	const bool may_take = call.stage == Call::working && !server_.is_away();
+
+	/* the nodes share the slots, so a call that sleeps on one only looks */
+	call.looks = may_take && server_.node && !is_ready_;
+	if (may_take && !call.looks)
+		call.slots = slots_.claim(*this);
+	else
+		slots_.withdraw(*this);
+	/* after the claim, so that the call reports each handler whose slot it offers */
+	call.reports = reports();
+	call.shares = sources_.shares(call.slots, call.reports);
+	call.timeout = timeout_of(call);
+	return call;
+}
+
+std::vector<Report>
+Loop::reports()
+{
+	std::vector<Report> reports;
+	Alarm alarm;
+	bool has_refused = false;
+
+	for (Lease &lease : held_)
+		if (lease.waits_to_be_alone)
+			reports.push_back(report_of_waiting(lease));
+		/* one verdict can fail the whole statement, so those that may have done that go one by one */
+		else if (lease.has_ended && alarm.is_due(lease.report_at) &&
+				 (lease.refusals == 0 || !std::exchange(has_refused, true)))
+			reports.push_back({&lease, Report::verdict});
+		else if (is_held(lease))
+		{
+			lease.progress.collect(alarm);
+			reports.push_back({&lease, Report::heartbeat});
+		}
+	hurry(alarm.time);
+	return reports;
+}
+
+/* The server says when a delivery is alone there, but only the slots know of the other nodes. */
+Report
+Loop::report_of_waiting(Lease &lease)
+{
+	if (slots_.takes_no_more() || !is_held(lease))
+	{
+		lease.verdict = {Verdict::unstarted, is_held(lease) ? was_stopped : lease_ran_out};
+		lease.waits_to_be_alone = false;
+		lease.has_ended = true;
+		return {&lease, Report::verdict};
+	}
+	if (slots_.reserve(*this) || Clock::now() >= lease.taken_at + lease.delivery.alone_time)
+		return {&lease, Report::start_alone};
+	hurry(Clock::now() + brief_wait);
+	return {&lease, Report::unstarted};
+}
+
+Milliseconds
+Loop::timeout_of(const Call &call)
+{
+	const auto is_verdict = [](const Report &report) { return report.kind == Report::verdict; };
+	const bool has_verdicts = std::ranges::any_of(call.reports, is_verdict);
+
+	/* the health check waits for the first answer, and other nodes or queues for the slots */
+	if (seen_ == 0 || failures_ > 0 || (server_.node && call.slots > 0) || !call.shares.empty())
+		return 0ms;
+	/* nothing announces that another worker has finished the last message */
+	if (options_.until_empty && (call.slots > 0 || call.looks) && std::ranges::all_of(call.reports, is_verdict))
+		return has_verdicts ? 0ms : Milliseconds(milliseconds_until(count_at_));
+	if (has_verdicts || slots_.doubts_program())
+		return brief_wait;
+	/* a node may be replaced while its old primary runs on */
+	return held_.empty() && !server_.node ? idle_wait : watchful_wait;
+}
+
+Reply
+Loop::send(const Call &call)
+{
+	sent_at_ = Clock::now();
+	may_have_taken_ |= call.slots > 0;
+	is_taking = may_have_taken_;
+	/* behind a pooler, the server takes a long silence for a death */
+	if (is_pooled_)
+		hurry(sent_at_ + Waker::interval);
+	note_call(call.timeout > 0ms);
+	try
+	{
+		Reply reply = protocol_.wait(*connection_, call);
+
+		note_call(false);
+		return reply;
+	}
+	catch (const Error &error)
+	{
+		note_call(false);
+		for (const auto &[lease, kind] : call.reports)
+			if (kind == Report::verdict)
+			{
+				/* a call commits its reports before it sleeps */
+				lease->is_in_doubt = true;
+				/* a large message can outlast a statement_timeout */
+				if (error.sqlstate == query_canceled)
+					put_off_verdict(*lease);
+			}
+		throw;
+	}
+}
+
+void
+Loop::note_call(bool may_sleep)
+{
+	const std::lock_guard lock(mutex_);
+
+	may_sleep_ = may_sleep;
+	waker_.wake_at(may_sleep ? due_at_ : never);
+}
+
+void
+Loop::rest(Milliseconds time)
+{
+	std::unique_lock lock(mutex_);
+
+	due_at_ = std::min(due_at_, Clock::now() + time);
+	while (Clock::now() < due_at_)
+		hurried_.wait_until(lock, Clock::time_point(due_at_));
+	due_at_ = never;
+}
+
+void
+Loop::absorb(const Call &call, Reply &reply)
+{
+	const size_t taken = reply.deliveries.size();
+
+	seen_ = call.take;
+	must_declare_ = reply.must_declare;
+	is_pooled_ = reply.is_pooled;
+	has_stopped_ = call.stage == Call::stopped;
+	for (size_t i = 0; i < call.reports.size(); i++)
+		if (call.reports[i].kind == Report::verdict)
+			absorb_verdict(*call.reports[i].lease, reply.answers.at(i));
+		else
+			absorb_heartbeat(*call.reports[i].lease, reply.answers.at(i));
+	forget_ended();
+	sources_.absorb(call, reply);
+	if (call.slots > 0 || call.looks)
+		is_ready_ = reply.is_ready || taken > 0 || !call.shares.empty();
+	for (Delivery &delivery : reply.deliveries)
+		hold(std::move(delivery));
+	if (reply.is_alone || std::ranges::any_of(held_, &Lease::waits_to_be_alone))
+		slots_.reserve(*this);
+	else
+		slots_.release(*this);
+	if (call.slots > 0)
+		slots_.note_take(*this, taken, reply.has_more && is_ready_,
+						 taken < call.slots && !reply.is_ready && call.shares.empty());
+	is_taking = may_have_taken_ = false;
+}
+
+void
+Loop::absorb_verdict(Lease &lease, const Answer &answer)
+{
+	if (answer.status == "locked")
+		return;
+	/* such an answer says why the message runs again */
+	if (answer.status == "lost" && !answer.error.empty())
+	{
+		server_.warn(fmt::format("message {}: {}", lease.delivery.message_id, answer.error));
+		lease.is_in_doubt = false;
+	}
+	else if (!answer.error.empty() && lease.refusals == 0)
+		server_.warn(
+			fmt::format("the server refused the outcome of message {}: {}", lease.delivery.message_id, answer.error));
+	/* once the cause is fixed, the work need not be repeated */
+	if (answer.status == "invalid" && is_held(lease) && !slots_.is_stopping())
+	{
+		put_off_verdict(lease);
+		hurry(lease.report_at);
+	}
+	else
+		lease.outcome = outcome_of(lease, answer.status);
+}
+
+void
+Loop::absorb_heartbeat(Lease &lease, const Answer &answer)
+{
+	if (answer.status == "held" && is_held(lease))
+	{
+		lease.progress.unsent.clear();
+		if (answer.lease_time > 0ms)
+		{
+			extend(lease, answer.lease_time);
+			slots_.notify(lease);
+		}
+		if (answer.may_start)
+			start(lease);
+	}
+	if (answer.status == "held" || answer.status == "locked")
+		return;
+	if (!answer.error.empty())
+		server_.warn(
+			fmt::format("could not extend the lease of message {}: {}", lease.delivery.message_id, answer.error));
+	lease.is_lost = true;
+	lease.interrupt(lease.delivery.is_job() ? "the job was cancelled, or its delivery has ended" : lease_was_lost);
+	/* the partition may be with another worker already, so there is no time for SIGTERM */
+	if (!lease.delivery.is_job())
+		lease.held_until = sent_at_;
+	slots_.notify(lease);
+}
+
+void
+Loop::hold(Delivery delivery)
+{
+	Lease &lease = held_.emplace_back();
+
+	if (options_.timeout)
+		delivery.time_limit = *options_.timeout;
+	else if (options_.posts_to_url && delivery.time_limit == 0ms)
+		delivery.time_limit = request_time_limit;
+	/* A corrected message gets a new key. One from before the update keeps the key that an endpoint may have seen. */
+	if (!delivery.is_before_update || options_.derived_keys_before_update)
+		delivery.idempotency_key = uuid_of_digest(delivery.idempotency_key + delivery.body);
+	delivery.wants_result =
+		delivery.is_job() && (options_.results == "all" || (options_.results == "needed" && delivery.is_needed));
+	if (delivery.is_job())
+		lease.progress.hurry = [this](Clock::time_point time) { hurry(time); };
+	lease.source = sources_.number_of(delivery.queue);
+	lease.delivery = std::move(delivery);
+	lease.taken_at = Clock::now();
+	extend(lease, lease.delivery.lease_time);
+	if (lease.delivery.alone_time > 0ms)
+		lease.waits_to_be_alone = true;
+	else
+		start(lease);
+}
+
+/* The time counts from the start of the call, which may have slept. A tenth of the rest is the margin for killing the work. */
+void
+Loop::extend(Lease &lease, Milliseconds lease_time) const
+{
+	const Clock::time_point end = sent_at_ + lease_time;
+
+	lease.held_until = end - std::max(end - Clock::now(), Clock::duration()) / 10;
+}
+
+void
+Loop::start(Lease &lease)
+{
+	lease.waits_to_be_alone = false;
+	slots_.start(*this, lease);
+}
+
+/* Logs the leases whose verdict is recorded, or is wanted by no server. */
+void
+Loop::forget_ended()
+{
+	const bool has_left = server_.has_left();
+
+	held_.remove_if([&](Lease &lease) {
+		if (lease.outcome == nullptr && (lease.has_ended || lease.waits_to_be_alone) && (lease.is_lost || has_left))
+			lease.outcome = outcome_of(lease, "lost");
+		if (lease.outcome == nullptr)
+			return false;
+		count_at_ = {};
+		slots_.forget(lease);
+		return true;
+	});
 }
 
 void
@@ -219,8 +466,8 @@ Loop::reconnect()
 	if (!connection_)
 	{
 		connection_ = server_.connect();
-		was_connected_ = true;
-		waiter_.renew();
+		is_connected = was_connected_ = true;
+		waker_.renew();
 	}
 	/* after a failover behind the same address, the old primary may run on, unaware of it */
 	else if (epoch != checked_epoch_)
@@ -228,330 +475,70 @@ Loop::reconnect()
 	checked_epoch_ = epoch;
 }
 
-/* After a failover, a new connection may find the primary. */
-bool
-Loop::needs_new_connection(const Error &error) const
+void
+Loop::declare()
 {
-	return error.sqlstate.empty() || error.sqlstate == "25006" || error.sqlstate.starts_with("08") ||
-		   (server_.node && (error.sqlstate == wrong_node || is_fatal(error)));
+	/* a declaration that keeps failing must not hold up the reports; the server asks for it again */
+	must_declare_ = !has_declared_;
+	for (const auto &[queue, problem] : protocol_.declare(*connection_).problems)
+		if (problem.sqlstate != permission_denied)
+			sources_.warn_of(sources_.number_of(queue), problem.what());
+		else if (!has_declared_)
+			throw Error(problem);
+	has_declared_ = true;
+	must_declare_ = false;
 }
 
-void
+/* Returns the time until the next try. */
+Milliseconds
 Loop::recover_from(const Error &error)
 {
 	const Milliseconds pause =
-		std::min(retry_pause(++failures_), leases_.empty() ? Milliseconds::max() : longest_retry_with_leases);
+		std::min(retry_pause(++failures_), held_.empty() ? Milliseconds::max() : longest_retry_with_leases);
 
-	slots_.withdraw(account);
-	/* or the waiter would stay behind on an old primary */
-	if (connection_ && server_.node && error.sqlstate == wrong_node)
-		server_.cluster->disconnect(*server_.node);
-	if (needs_new_connection(error))
+	is_taking = false;
+	slots_.withdraw(*this);
+	/* after a failover, a new connection may find the primary */
+	if (error.sqlstate.empty() || error.sqlstate == "25006" || error.sqlstate.starts_with("08") ||
+		(server_.node && (error.sqlstate == wrong_node || is_fatal(error))))
 		connection_.reset();
-	must_report_ = must_look_ = true;
 	refused_at_ = refuses_login(error) ? std::min(refused_at_, Clock::now()) : never;
 	/* only a restart brings a new password; that would lose outcomes, so leases get as long as they last by default */
-	account.needs_restart_at = refused_at_ == never ? never : refused_at_ + (leases_.empty() ? 1min : 5min);
-	report_trouble(error);
+	needs_restart_at = refused_at_ == never ? never : refused_at_ + (held_.empty() ? 1min : 5min);
+	/* an admin may cancel a call that only sleeps */
+	if (error.sqlstate != query_canceled || failures_ > 1)
+		report_trouble(error);
 	/* workers that have lost the server together do not all return at the same moment */
-	retry_at_ = Clock::now() + pause - Clock::now().time_since_epoch() % (pause / 2);
-	alarm_.is_due(retry_at_);
+	return pause - std::chrono::duration_cast<Milliseconds>(Clock::now().time_since_epoch()) % (pause / 2);
 }
 
 void
 Loop::report_trouble(const Error &error)
 {
-	slots_.note_trouble(account, no_answer);
+	slots_.note_trouble(*this, "the database does not answer");
 
 	const std::string text = trying_again(error.what());
 	const bool is_refused = is_fatal(error) || !was_connected_ || (!has_declared_ && refuses_start(error));
 	const bool ends_worker =
-		is_refused && !(server_.node && slots_.is_stopping()) && slots_.refuse(account, on_node(server_.node, error));
+		is_refused && !(server_.node && slots_.is_stopping()) && slots_.refuse(*this, on_node(server_.node, error));
 
-	if (!ends_worker && trouble_ != text && error.status != ExitStatus::interrupted &&
-		(!leases_.empty() || !slots_.is_stopping()))
+	if (!ends_worker && warning_ != text && error.status != ExitStatus::interrupted &&
+		(!held_.empty() || !slots_.is_stopping()))
 		server_.warn(text);
-	trouble_ = text;
+	warning_ = text;
 }
 
+/* For --until-empty, after a call that has found nothing. */
 void
-Loop::declare()
+Loop::count_messages()
 {
-	declare_at_ = Clock::now() + 1s;
+	const bool is_empty = !sources_.have_messages(*connection_);
 
-	const Reply reply = protocol_.declare(*connection_);
-
-	for (const auto &[queue, problem] : reply.problems)
-		if (problem.sqlstate != permission_denied)
-			sources_.warn_of(sources_.number_of(queue), problem.what());
-		else if (!has_declared_)
-			throw Error(problem);
-	if (!std::exchange(has_declared_, true))
-		waiter_.park();
-	must_declare_ = reply.must_declare;
-	alarm_.time = Clock::now();
-}
-
-Reply
-Loop::exchange(const std::vector<Report> &reports, const std::function<Reply()> &call)
-{
-	const Clock::time_point sent = Clock::now();
-	Reply reply;
-
-	try
-	{
-		reply = call();
-	}
-	catch (const Error &error)
-	{
-		Leases::note_failure(reports, error);
-		must_report_ = true;
-		throw;
-	}
-	leases_.note_answers(reports, reply.answers, sent);
-	note_requests(reply);
-	alarm_.time = Clock::now();
-	return reply;
-}
-
-void
-Loop::report()
-{
-	const std::vector<Report> reports = leases_.due(alarm_, must_report_);
-
-	if (std::exchange(must_report_, false) || !reports.empty())
-		exchange(reports, [&] { return protocol_.report(*connection_, reports); });
-}
-
-void
-Loop::say_goodbye()
-{
-	has_said_goodbye_ = true;
-	waiter_.retire();
-	protocol_.stage = Protocol::stopped;
-	if (!connection_ || !has_declared_)
-		return;
-	try
-	{
-		protocol_.report(*connection_, {});
-		waiter_.await_return();
-	}
-	catch (const Error &)
-	{
-		/* it holds nothing, so the server only lists it for a while longer */
-	}
-}
-
-void
-Loop::look(bool wakes)
-{
-	const Clock::time_point began = Clock::now();
-
-	note_queues(protocol_.look(*connection_, wakes));
-	must_look_ = false;
-	/* with thousands of queues, looking must not take up most of the time */
-	look_at_ = std::max(look_at_, began + 10 * (Clock::now() - began));
-	alarm_.time = Clock::now();
-}
-
-/* Of a call that has named all queues. */
-void
-Loop::note_queues(const Reply &reply)
-{
-	sources_.note_all(reply);
-	note_requests(reply);
-	look_at_ = std::max(look_at_, Clock::now() + look_interval);
-}
-
-/* Take from one queue: the one with the fewest messages in progress, and of those the one that has waited longest. */
-void
-Loop::take()
-{
-	const size_t known = sources_.candidates(alarm_).size();
-
-	if (known <= 1 && may_linger() && linger())
-		return;
-	if (known == 0)
-		return wait_for_more();
-
-	const size_t room = slots_.claim(account);
-
-	if (room == 0)
-		return waiter_.park();
-	/* the work that has made room may have ended only just now */
-	collect();
-	if (known < options_.queues.size() && Clock::now() >= look_at_)
-		look(false);
-
-	const auto rank = [&](size_t i) { return std::pair(sources_[i].running, sources_[i].last_turn); };
-	const std::vector<size_t> ready = sources_.candidates(alarm_);
-	const size_t best =
-		*std::min_element(ready.begin(), ready.end(), [&](size_t a, size_t b) { return rank(a) < rank(b); });
-
-	take_from(best, Clock::now() < sources_[best].singly_until ? 1 : (room + ready.size() - 1) / ready.size());
-}
-
-void
-Loop::take_from(size_t index, size_t most)
-{
-	Source &source = sources_[index];
-	const std::vector<Report> reports = leases_.due(alarm_);
-	const Clock::time_point sent = Clock::now();
-	Reply reply;
-
-	source.last_turn = ++turns_;
-	account.is_taking = true;
-	try
-	{
-		reply = exchange(reports, [&] { return protocol_.take(*connection_, reports, options_.queues[index], most); });
-	}
-	catch (const Error &error)
-	{
-		if (is_fatal(error) || needs_new_connection(error))
-			throw;
-		/* the other queues go on; this one may have a message that cannot be read */
-		sources_.warn_of(index, trying_again(error.what()));
-		source.resume_at = Clock::now() + retry_pause(++source.failures);
-		source.singly_until = wary_until_ = Clock::now() + wary_time;
-		return slots_.start(account, {});
-	}
-	source.failures = 0;
-	source.is_ready = reply.has_more || reply.deliveries.size() == most;
-	sources_.note_problem(index, reply);
-	if (source.is_ready)
-		waiter_.park();
-	start(std::move(reply.deliveries), sent);
-}
-
-/* Behind a pooler, only a wait shows the worker's death. In a cluster, other nodes need the slots. */
-bool
-Loop::may_linger() const
-{
-	return connection_->is_direct && !server_.node && !options_.until_empty && leases_.has_only_new_verdicts() &&
-		   Clock::now() < previous_start_ + 2 * linger_time && Clock::now() >= wary_until_;
-}
-
-/* Returns false if the worker may take nothing. */
-bool
-Loop::linger()
-{
-	const size_t room = slots_.claim(account);
-
-	if (room == 0)
-		return false;
-
-	const std::vector<Report> reports = leases_.due(alarm_);
-	const Clock::time_point sent = Clock::now();
-
-	account.is_taking = true;
-	waiter_.stand_by(sent + 2 * linger_time);
-	/* after an error, takes that name one queue each find out whose it is */
-	wary_until_ = sent + wary_time;
-
-	Reply reply = exchange(reports, [&] {
-		try
-		{
-			return protocol_.wait_and_take(*connection_, reports, room, linger_time);
-		}
-		catch (const Error &)
-		{
-			/* it commits the reports before it sleeps */
-			for (const Report &report : reports)
-				report.task->is_in_doubt = true;
-			throw;
-		}
-	});
-
-	wary_until_ = {};
-	waiter_.stand_by(Clock::now() + (reply.deliveries.empty() ? 0ms : short_job_time));
-	for (size_t i = 0; i < options_.queues.size(); i++)
-		sources_[i].is_ready = false;
-	for (const Delivery &delivery : reply.deliveries)
-	{
-		Source &source = sources_[sources_.number_of(delivery.queue)];
-
-		source.is_ready = reply.has_more;
-		source.last_turn = ++turns_;
-	}
-	note_queues(reply);
-	start(std::move(reply.deliveries), sent);
-	return true;
-}
-
-void
-Loop::start(std::vector<Delivery> deliveries, Clock::time_point sent)
-{
-	std::vector<Task *> taken;
-
-	for (Delivery &delivery : deliveries)
-	{
-		const size_t index = sources_.number_of(delivery.queue);
-
-		taken.push_back(&leases_.add(std::move(delivery), sent));
-		taken.back()->source = index;
-		if (taken.back()->delivery.is_job())
-			taken.back()->progress.bell = &account.bell;
-		sources_[index].running++;
-		sources_[index].warning.clear();
-	}
-	if (!taken.empty())
-	{
-		vain_waits_ = 0;
-		previous_start_ = std::exchange(last_start_, Clock::now());
-	}
-	slots_.start(account, taken);
-}
-
-void
-Loop::wait_for_more()
-{
-	slots_.withdraw(account);
-	/* nothing announces that another worker has finished the last message */
-	if (options_.until_empty && leases_.empty() && alarm_.is_due(count_at_))
-	{
-		const Clock::time_point began = Clock::now();
-		const bool is_empty = !has_more();
-
-		if (is_empty && !server_.node)
-			return slots_.stop();
-		slots_.note_count(account, began, is_empty);
-		count_at_ = Clock::now() + 1s;
-	}
-	if (!alarm_.is_due(wait_at_))
-		return;
-
-	const Waiter::Hearing hearing = waiter_.listen();
-
-	if (hearing == Waiter::Hearing::needs_wake || (hearing == Waiter::Hearing::deaf && alarm_.is_due(look_at_)))
-		look(true);
-}
-
-bool
-Loop::has_more()
-{
-	/* with another epoch, messages may have moved to a node that the worker does not know yet */
-	const OptionalText epoch = server_.epoch();
-
-	/* a handler may just have created a log, in which the group has no lag until it exists */
-	look(false);
-	for (size_t i = 0; i < options_.queues.size(); i++)
-		try
-		{
-			const std::string &queue = options_.queues[i];
-
-			/* a queue that the role may no longer count ends the worker, since it would never be empty */
-			if (sources_[i].problem == no_such_group ||
-				has_messages(*connection_, kind_of_queue(*connection_, queue), routed_queue(queue, server_.node, epoch),
-							 options_.group_name()))
-				return true;
-		}
-		catch (const Error &error)
-		{
-			if (error.sqlstate != wrong_node)
-				throw;
-			return true;
-		}
-	return false;
+	count_at_ = Clock::now() + 1s;
+	if (is_empty && !server_.node)
+		slots_.stop();
+	else
+		slots_.note_count(*this, sent_at_, is_empty);
 }
 
 } // namespace queen::cli

@@ -1,88 +1,86 @@
 /*
- * loop.h: a worker's dealings with one server: when to declare, report and wait, and from which queue to take.
+ * loop.h: a worker's loop on one server. Each call states all that the worker holds there, and returns its next deliveries.
  */
 #ifndef QUEEN_CLI_WORKER_LOOP_H
 #define QUEEN_CLI_WORKER_LOOP_H
 
-#include "worker/leases.h"
+#include "worker/slots.h"
 #include "worker/sources.h"
-#include "worker/waiter.h"
-#include "worker/witness.h"
+#include "worker/waker.h"
 
 namespace queen::cli
 {
 
-/* One thread uses it. */
-class Loop
+/* One thread runs it, and any may call hurry and finish. */
+class Loop final : public Account
 {
   public:
-	/* Without a connection, it connects in its first step. */
+	/* Without a connection, it connects in its first round. */
 	Loop(const Server &server, const WorkerIdentity &identity, Slots &slots, std::shared_ptr<Connection> connection);
 
-	/* Does what is due. Call it again at the time that it returns, or when the account's bell rings. */
-	Clock::time_point step();
+	/* Makes one call, and rests until the next is due. */
+	void round();
 
-	/* All is reported, and the worker is stopping or the node has left the cluster. */
+	/* All is reported, and the worker has stopped or the node has left the cluster. */
 	bool is_done() const;
 
-	Account account;
+	void hurry(Clock::time_point time) override;
+	void finish(Lease &lease) override;
 
   private:
-	void collect();
-	void end(const Task &task, const char *outcome);
-	void hear_waiter();
-	void note_requests(const Reply &reply);
-	void use_database();
+	Milliseconds make_call();
+	Call next_call();
+	std::vector<Report> reports();
+	Report report_of_waiting(Lease &lease);
+	Milliseconds timeout_of(const Call &call);
+	Reply send(const Call &call);
+	void note_call(bool may_sleep);
+	void rest(Milliseconds time);
+
+	void absorb(const Call &call, Reply &reply);
+	void absorb_verdict(Lease &lease, const Answer &answer);
+	void absorb_heartbeat(Lease &lease, const Answer &answer);
+	void hold(Delivery delivery);
+	void extend(Lease &lease, Milliseconds lease_time) const;
+	void start(Lease &lease);
+	void forget_ended();
+
 	void reconnect();
-	bool needs_new_connection(const Error &error) const;
-	void recover_from(const Error &error);
-	void report_trouble(const Error &error);
 	void declare();
-	void report();
-	Reply exchange(const std::vector<Report> &reports, const std::function<Reply()> &call);
-	void say_goodbye();
-	void look(bool wakes);
-	void note_queues(const Reply &reply);
-	void take();
-	void take_from(size_t source, size_t most);
-	bool may_linger() const;
-	bool linger();
-	void start(std::vector<Delivery> deliveries, Clock::time_point sent);
-	void wait_for_more();
-	bool has_more();
+	Milliseconds recover_from(const Error &error);
+	void report_trouble(const Error &error);
+	void count_messages();
 
 	const Server server_;
 	const WorkerOptions &options_;
 	Slots &slots_;
 	Protocol protocol_;
-	Leases leases_;
+	Sources sources_;
 	std::shared_ptr<Connection> connection_;
 	OptionalText checked_epoch_;
-	Sources sources_;
 
-	std::uint64_t turns_ = 0;
+	std::list<Lease> held_;
+	std::int64_t take_ = 0;		/* the number of the last call */
+	std::int64_t seen_ = 0;		/* and of the last one that was answered */
+	Clock::time_point sent_at_; /* of the last call */
+	bool may_have_taken_ = false;
+	bool is_ready_ = true; /* a take would probably get something */
+	bool is_pooled_ = false;
 	bool was_connected_;
 	bool has_declared_ = false;
 	bool must_declare_ = true;
-	bool must_report_ = false; /* all that it holds, before anything else */
-	bool must_look_ = true;
-	bool has_said_goodbye_ = false;
+	bool has_stopped_ = false;
 	int failures_ = 0;	  /* of the database, in a row */
-	int vain_waits_ = 0;  /* in a row, after which nothing could be taken */
-	std::string trouble_; /* as last reported */
-	std::string waiter_trouble_;
-	Alarm alarm_;
-	Clock::time_point retry_at_;
+	std::string warning_; /* as last given */
 	Clock::time_point refused_at_ = never;
-	Clock::time_point declare_at_;
-	Clock::time_point look_at_;
-	Clock::time_point wait_at_;
 	Clock::time_point count_at_;
-	Clock::time_point last_start_; /* of deliveries */
-	Clock::time_point previous_start_;
-	Clock::time_point wary_until_; /* since a take has failed */
-	Witness witness_;
-	Waiter waiter_;
+
+	std::mutex
+		mutex_; /* for the rest; the slots call with their lock, so none of their methods is called with this one */
+	std::condition_variable hurried_;
+	Clock::time_point due_at_ = never;
+	bool may_sleep_ = false; /* a call is under way, and has a timeout */
+	Waker waker_;
 };
 
 } // namespace queen::cli

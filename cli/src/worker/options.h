@@ -5,7 +5,7 @@
 #define QUEEN_CLI_WORKER_OPTIONS_H
 
 #include "db/connection.h"
-#include "worker/task.h"
+#include "worker/lease.h"
 
 namespace queen::cli
 {
@@ -27,6 +27,7 @@ struct WorkerOptions
 	bool until_empty;
 	Milliseconds stop_timeout;
 	std::optional<Milliseconds> timeout; /* prevails over a queue's time_limit; zero: none */
+	std::optional<int> pace_ms;
 	bool posts_to_url;
 	bool reads_needs;
 	std::string results;			 /* of which jobs: none, needed or all */
@@ -37,7 +38,7 @@ struct WorkerOptions
 	HandlerFactory make_handler;
 
 	/* The line of the log for a delivery that has ended. */
-	std::function<std::string(const Task &, const char *outcome)> describe;
+	std::function<std::string(const Lease &, const char *outcome)> describe;
 };
 
 } // namespace queen::cli

@@ -341,9 +341,9 @@ has_ended(pid_t pid)
 class Run
 {
   public:
-	Run(Program &program, const Task &task)
-		: program_(program), task_(task), output_(program.log, task.delivery.wants_result ? longest_result + 1 : 0),
-		  errors_(program.log, searched_error_output, &task.progress)
+	Run(Program &program, const Lease &lease)
+		: program_(program), lease_(lease), output_(program.log, lease.delivery.wants_result ? longest_result + 1 : 0),
+		  errors_(program.log, searched_error_output, &lease.progress)
 	{
 	}
 
@@ -374,7 +374,7 @@ class Run
 	int
 	launch()
 	{
-		const Delivery &delivery = task_.delivery;
+		const Delivery &delivery = lease_.delivery;
 		std::vector<std::string> variables = environment_for(delivery);
 		const Descriptor input = file_with({delivery.body, delivery.is_json ? "\n" : ""});
 		const Descriptor headers =
@@ -384,7 +384,7 @@ class Run
 						pointers_to(program_.words),
 						pointers_to(variables),
 						{input.get(), output_.writer.get(), errors_.writer.get(), headers.get(), needs.get()},
-						task_.held_until};
+						lease_.held_until};
 
 		guarded_until_ = child.deadline;
 		pid_ = start(child);
@@ -411,15 +411,15 @@ class Run
 	supervise(const Bell &bell)
 	{
 		const Descriptor process(static_cast<int>(syscall(SYS_pidfd_open, pid_, 0)));
-		const Milliseconds timeout = task_.delivery.time_limit;
+		const Milliseconds timeout = lease_.delivery.time_limit;
 		Clock::time_point signal_at = timeout.count() > 0 ? Clock::now() + timeout : never;
 		std::optional<Verdict> imposed;
 
 		while (!has_ended(pid_))
 		{
 			const Clock::time_point now = Clock::now();
-			const Clock::time_point held_until = task_.held_until;
-			const char *interruption = task_.interruption;
+			const Clock::time_point held_until = lease_.held_until;
+			const char *interruption = lease_.interruption;
 
 			if (now >= held_until || (imposed && now >= signal_at))
 				return imposed.value_or(Verdict{Verdict::interrupted, interruption ? interruption : lease_ran_out});
@@ -476,7 +476,7 @@ class Run
 	after_exit(int status)
 	{
 		if (status == 0)
-			return completed_with(task_.delivery, answer_in(output_.tail()));
+			return completed_with(lease_.delivery, answer_in(output_.tail()));
 
 		const std::string error = fmt::format("exit status {}{}", status, errors_.quoted());
 
@@ -497,7 +497,7 @@ class Run
 	}
 
 	Program &program_;
-	const Task &task_;
+	const Lease &lease_;
 	Output output_;
 	Output errors_;
 	pid_t pid_ = 0;
@@ -512,9 +512,9 @@ class ProgramHandler : public Handler
 	}
 
 	Verdict
-	handle(const Task &task, const Bell &bell) override
+	handle(const Lease &lease, const Bell &bell) override
 	{
-		return Run(*program_, task).perform(bell);
+		return Run(*program_, lease).perform(bell);
 	}
 
   private:

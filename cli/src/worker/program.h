@@ -5,7 +5,7 @@
 #define QUEEN_CLI_WORKER_PROGRAM_H
 
 #include "worker/log.h"
-#include "worker/task.h"
+#include "worker/lease.h"
 
 namespace queen::cli
 {

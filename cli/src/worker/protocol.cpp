@@ -180,11 +180,10 @@ delivery_of(const JsonParts &fields)
 		.is_before_update = field("before_update", "before_update").is_true(),
 		.lease = fields["lease"].text(),
 		.lease_time = Milliseconds(fields["lease_ms"].integer()),
-		.heartbeat_interval = Milliseconds(fields["heartbeat_ms"].integer()),
+		.report_time = Milliseconds(fields["report_ms"].integer()),
 		.time_limit = Milliseconds(fields["time_limit_ms"].integer()),
 		.alone_time = Milliseconds(fields["alone_ms"].integer()),
 		.is_last = fields["is_last"].is_true(),
-		.is_after_crash = fields["after_crash"].is_true(),
 	};
 }
 
@@ -276,22 +275,26 @@ json_of_reports(Connection &connection, const std::vector<Report> &reports)
 {
 	std::string json;
 
-	for (const auto &[task, kind] : reports)
+	for (const auto &[lease, kind] : reports)
 	{
-		Verdict &verdict = task->verdict;
+		Verdict &verdict = lease->verdict;
 
 		if (kind == Report::verdict && !verdict.result.empty())
-			drop_unstorable_result(connection, verdict, task->delivery);
+			drop_unstorable_result(connection, verdict, lease->delivery);
 		/* the server reads completions fastest with their fields in this order */
 		json += json.empty() ? "{" : ",{";
-		if (task->delivery.is_job())
-			json += "\"id\":" + json_string(task->delivery.message_id) + ",";
-		json += fmt::format(R"("lease":"{}","outcome":"{}")", task->delivery.lease,
+		if (lease->delivery.is_job())
+			json += "\"id\":" + json_string(lease->delivery.message_id) + ",";
+		json += fmt::format(R"("lease":"{}","outcome":"{}")", lease->delivery.lease,
 							kind == Report::verdict ? outcome_word(verdict.kind) : "extend");
 		if (kind == Report::unstarted)
 			json += ",\"started\":false";
-		if (kind == Report::heartbeat && !task->progress.unsent.empty())
-			json += ",\"progress\":" + json_string(json_of_progress(connection, task->progress.unsent));
+		if (kind == Report::start_alone)
+			json += R"(,"start":"alone")";
+		if (kind == Report::heartbeat && !lease->progress.unsent.empty())
+			json += ",\"progress\":" + json_string(json_of_progress(connection, lease->progress.unsent));
+		if (kind == Report::verdict && lease->delivery.is_job() && lease->duration.count() > 0)
+			json += fmt::format(",\"ran_us\":{}", lease->duration / 1us);
 		if (kind == Report::verdict && !verdict.error.empty())
 			json += ",\"error\":" + json_string(storable_text(connection, verdict.error));
 		if (kind == Report::verdict && !verdict.result.empty())
@@ -309,21 +312,22 @@ Reply
 reply_of(const Result &result)
 {
 	const JsonParts fields(result.value().view());
-	Reply reply = {.has_more = fields["more"].is_true(),
-				   .must_declare = fields["declare"].is_true(),
-				   .needs_witness = fields["needs_witness"].is_true()};
+	Reply reply = {.rest = Milliseconds(fields["again_ms"].integer()),
+				   .has_more = fields["more"].is_true(),
+				   .is_ready = fields["is_ready"].is_true(),
+				   .is_alone = fields["alone"].is_true(),
+				   .is_pooled = fields["pooled"].is_true(),
+				   .must_declare = fields["declare"].is_true()};
 
 	for (const JsonPart &part : fields.list("answers"))
 	{
 		const JsonParts answer(part.json);
 
-		reply.answers.push_back(
-			{answer["status"].text(), Milliseconds(answer["lease_ms"].integer()), answer["error"].text()});
+		reply.answers.push_back({answer["status"].text(), Milliseconds(answer["lease_ms"].integer()),
+								 answer["start"].is_true(), answer["error"].text()});
 	}
 	for (const JsonPart &part : fields.list("deliveries"))
 		reply.deliveries.push_back(delivery_of(JsonParts(part.json)));
-	for (const JsonPart &part : fields.list("ready"))
-		reply.ready.push_back(JsonParts(part.json)["queue"].text());
 	for (const JsonPart &part : fields.list("problems"))
 	{
 		const JsonParts problem(part.json);
@@ -352,14 +356,6 @@ Protocol::source(const std::string &queue, bool of_any_kind) const
 					   options_.starts_at_end ? R"(,"start":"latest")" : "");
 }
 
-std::string
-Protocol::call_options(Connection &connection, const std::string &more) const
-{
-	constexpr const char *stages[] = {"working", "stopping", "stopped"};
-
-	return fmt::format(R"({{"backend_pid":{},"state":"{}"{}}})", PQbackendPID(connection.get()), stages[stage], more);
-}
-
 Reply
 Protocol::declare(Connection &connection)
 {
@@ -382,12 +378,9 @@ Protocol::declare(Connection &connection)
 													  .named("declaration", declaration)
 													  .named("options", options)
 													  .sql(")"));
-	const JsonParts fields(result.value().view());
-	Reply reply = reply_of(result);
 
-	reply.must_declare = !fields["done"].is_true();
-	has_declared_ |= !reply.must_declare;
-	return reply;
+	has_declared_ |= JsonParts(result.value().view())["done"].is_true();
+	return reply_of(result);
 }
 
 Statement
@@ -399,19 +392,17 @@ Protocol::subscription(const std::string &queue) const
 		.sql(")");
 }
 
-Reply
-Protocol::report(Connection &connection, const std::vector<Report> &reports)
+/* A server that is no longer this node refuses a call that would take something. */
+Statement
+Protocol::queues_of(const Call &call) const
 {
-	const std::string options =
-		call_options(connection, has_unanswered() ? fmt::format(",\"unanswered\":[{}]", unanswered_) : "");
-	const Result result = run_in_time(connection, Statement("SELECT queen.worker_report(")
-													  .value(identity_.id)
-													  .named("reports", json_of_reports(connection, reports))
-													  .named("options", options)
-													  .sql(")"));
-
-	unanswered_ = 0;
-	return reply_of(result);
+	if (!node_ || call.slots == 0)
+		return Statement().array(options_.queues);
+	return Statement("array_prepend(")
+		.append(routed_queue(options_.queues[0], node_))
+		.sql(", ")
+		.array(std::vector(options_.queues.begin() + 1, options_.queues.end()))
+		.sql("::text[])");
 }
 
 /*
@@ -419,96 +410,59 @@ Protocol::report(Connection &connection, const std::vector<Report> &reports)
  * after a retry of its dead letter.
  */
 std::string
-Protocol::next_take_options(Connection &connection)
+Protocol::options_of(Connection &connection, const Call &call) const
 {
-	takes_ = takes_ % INT32_MAX + 1;
-	return call_options(connection,
-						fmt::format(R"(,"take":{},"any_kind":true,"inline":true,"normalized":true)", takes_));
+	constexpr const char *stages[] = {"working", "stopping", "stopped"};
+	std::string json = fmt::format(
+		R"({{"take":{},"seen":{},"state":"{}","backend_pid":{},"any_kind":true,"inline":true,"normalized":true)",
+		call.take, call.seen, stages[call.stage], PQbackendPID(connection.get()));
+	std::string limits;
+
+	for (const auto &[queue, slots] : call.shares)
+		limits += fmt::format(R"(,{{"queue":{},"group":{},"slots":{}}})", json_string(queue),
+							  json_string(options_.group_name()), slots);
+	if (!limits.empty())
+		json += ",\"limits\":[" + limits.substr(1) + "]";
+	if (call.looks)
+		json += ",\"look\":true";
+	if (options_.pace_ms)
+		json += fmt::format(",\"pace_ms\":{}", *options_.pace_ms);
+	return json + "}";
 }
 
 Reply
-Protocol::take(Connection &connection, const std::vector<Report> &reports, const std::string &queue, size_t slots)
+Protocol::wait(Connection &connection, const Call &call) const
 {
-	return run_take(connection, Statement("SELECT queen.worker_take(")
+	/* without a slot, a call does not even look */
+	const Statement statement = Statement("CALL queen.worker_wait(")
 									.value(identity_.id)
-									.sql(", ARRAY[")
-									.append(routed_queue(queue, node_))
-									.sql("], ")
-									.array(std::vector{options_.group_name()})
-									.named("slots", static_cast<std::int64_t>(slots))
-									.named("reports", json_of_reports(connection, reports))
-									.named("options", next_take_options(connection))
-									.sql(")"));
-}
+									.sql(", ")
+									.append(queues_of(call))
+									.sql(", ")
+									.array(std::vector(options_.queues.size(), options_.group_name()))
+									.named("slots", static_cast<std::int64_t>(call.looks ? 1 : call.slots))
+									.named("reports", json_of_reports(connection, call.reports))
+									.named("timeout", fmt::format("{} ms", call.timeout.count()))
+									.named("options", options_of(connection, call))
+									.sql(")");
+	Reply reply = reply_of(
+		run_in_time(connection, statement, statement_limit + std::chrono::floor<std::chrono::seconds>(call.timeout)));
 
-Reply
-Protocol::wait_and_take(Connection &connection, const std::vector<Report> &reports, size_t slots, Milliseconds timeout)
-{
-	return run_take(connection, wait_statement(options_.queues, slots, json_of_reports(connection, reports), timeout,
-											   next_take_options(connection)));
-}
-
-Reply
-Protocol::run_take(Connection &connection, const Statement &call)
-{
-	try
+	for (Delivery &delivery : reply.deliveries)
 	{
-		Reply reply = reply_of(run_in_time(connection, call));
-
-		for (Delivery &delivery : reply.deliveries)
-		{
-			if (delivery.is_json && delivery.body.size() > longest_normalized_json)
-				normalize(connection, delivery.body);
-			if (delivery.has_steps && options_.reads_needs)
-				add_needs(connection, delivery);
-		}
-		return reply;
+		if (delivery.is_json && delivery.body.size() > longest_normalized_json)
+			normalize(connection, delivery.body);
+		if (delivery.has_steps && options_.reads_needs)
+			add_needs(connection, delivery);
 	}
-	catch (const Error &error)
-	{
-		if (error.sqlstate.empty() || error.sqlstate.starts_with("08"))
-			unanswered_ = takes_;
-		throw;
-	}
+	return reply;
 }
 
-Statement
-Protocol::wait_statement(const std::vector<std::string> &queues, size_t slots, const std::string &reports,
-						 Milliseconds timeout, const std::string &options) const
+void
+Protocol::wake(Connection &connection) const
 {
-	return Statement("CALL queen.worker_wait(")
-		.value(identity_.id)
-		.sql(", ")
-		.array(queues)
-		.sql(", ")
-		.array(std::vector(queues.size(), options_.group_name()))
-		.named("slots", static_cast<std::int64_t>(slots))
-		.named("reports", reports)
-		.named("timeout", fmt::format("{} ms", timeout.count()))
-		.named("options", options)
-		.sql(")");
-}
-
-Reply
-Protocol::call_wait(Connection &connection, const std::vector<std::string> &queues, std::chrono::seconds timeout,
-					bool wakes) const
-{
-	const Statement call = wait_statement(
-		queues, 0, "[]", timeout, call_options(connection, fmt::format(R"(,"any_kind":true,"wake":{})", wakes)));
-
-	return reply_of(run_in_time(connection, call, timeout + statement_limit));
-}
-
-Reply
-Protocol::look(Connection &connection, bool wakes) const
-{
-	return call_wait(connection, options_.queues, 0s, wakes);
-}
-
-Reply
-Protocol::wait(Connection &connection, bool on_queues) const
-{
-	return call_wait(connection, on_queues ? options_.queues : std::vector<std::string>(), 30s, false);
+	run_in_time(connection,
+				Statement("SELECT queen.worker_report(").value(identity_.id).sql(R"(, NULL, '{"wake": true}'))"));
 }
 
 } // namespace queen::cli

@@ -4,7 +4,7 @@
 #ifndef QUEEN_CLI_WORKER_RESULTS_H
 #define QUEEN_CLI_WORKER_RESULTS_H
 
-#include "worker/task.h"
+#include "worker/lease.h"
 
 namespace queen::cli
 {

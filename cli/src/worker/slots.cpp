@@ -16,14 +16,12 @@ namespace
 /* How long slots stay empty for a node that may hang. */
 constexpr Milliseconds grant_time(500);
 
-constexpr std::chrono::seconds suspect_delay(5);
+/* A loop renews its reservation with each call, unless its node hangs. */
+constexpr std::chrono::seconds reservation_time(10);
 
 /* So many messages may lack a command before the program counts as broken. The next start then meets others. */
 constexpr size_t most_missing = 100;
 constexpr std::chrono::minutes missing_delay(1);
-
-constexpr const char *runs_alone = "another message has the worker to itself after a crash";
-constexpr const char *was_stopped = "the worker was stopped";
 
 } // namespace
 
@@ -60,16 +58,15 @@ Slots::tend()
 	log_.bell.clear();
 	if (const std::optional<Error> error = log_.error())
 		fail(*error);
-	for (Task *task : crew_.collect())
-		judge(*task);
+	for (Lease *lease : crew_.collect())
+		judge(*lease);
 	settle_missing();
 	if (stop_requested() || (messages_left_ == 0 && crew_.busy() == 0))
 		stop();
 	if (quiet_requested() && !std::exchange(is_quiet_, true))
 	{
 		log_.note("taking no more messages until the worker is stopped");
-		for (const Account *account : accounts_)
-			account->bell.ring();
+		hurry_all();
 	}
 	/* a server that hangs gets all of --stop-timeout only if the worker may owe it something */
 	if (is_stopping() && unfinished_ == 0 && !(accounts_.size() == 1 && accounts_[0]->is_taking))
@@ -83,9 +80,9 @@ Slots::tend()
 		if (account->granted_ > 0 && alarm_.is_due(account->granted_at_ + grant_time))
 			account->granted_ = 0;
 	alarm_.is_due(throttle_.resume_at);
-	alarm_.is_due(alone_until_);
-	for (const Task *task : arrived_)
-		alarm_.is_due(task->held_until);
+	alarm_.is_due(reserved_until_);
+	for (const Lease *lease : arrived_)
+		alarm_.is_due(lease->held_until);
 	share_out();
 	return alarm_.time;
 }
@@ -139,32 +136,36 @@ Slots::note_trouble(Account &account, const char *trouble)
 }
 
 void
-Slots::hand_back(Task &task)
+Slots::hurry_all()
 {
-	Account &account = *owners_.extract(&task).mapped();
-
-	if (alone_ == &task)
-		alone_ = nullptr;
-	std::string().swap(task.delivery.body);
-	account.running_--;
-	account.decided_.push_back(&task);
-	account.bell.ring();
+	for (Account *account : accounts_)
+		account->hurry(Clock::now());
 }
 
 void
-Slots::judge(Task &task)
+Slots::hand_back(Lease &lease)
 {
-	running_.erase(task.delivery.subject());
-	throttle_.judge(task);
-	handler_works_ |= task.verdict.is_attempt();
-	if (!task.verdict.is_attempt())
+	Account &account = *owners_.extract(&lease).mapped();
+
+	std::string().swap(lease.delivery.body);
+	account.running_--;
+	account.finish(lease);
+}
+
+void
+Slots::judge(Lease &lease)
+{
+	running_.erase(lease.delivery.subject());
+	throttle_.judge(lease);
+	handler_works_ |= lease.verdict.is_attempt();
+	if (!lease.verdict.is_attempt())
 		messages_left_++;
-	if (task.verdict.kind == Verdict::broken)
-		fail(Error(task.verdict.error));
-	if (task.verdict.kind == Verdict::missing)
-		missing_.push_back(&task);
+	if (lease.verdict.kind == Verdict::broken)
+		fail(Error(lease.verdict.error));
+	if (lease.verdict.kind == Verdict::missing)
+		missing_.push_back(&lease);
 	else
-		hand_back(task);
+		hand_back(lease);
 }
 
 /* Only other messages can tell a program that cannot be started from a message that needs a missing command. */
@@ -174,23 +175,31 @@ Slots::settle_missing()
 	const bool are_many = missing_.size() >= most_missing;
 	const bool are_all =
 		owners_.size() == missing_.size() &&
-		std::all_of(accounts_.begin(), accounts_.end(), [](const Account *one) { return one->has_withdrawn_; });
+		std::all_of(accounts_.begin(), accounts_.end(), [](const Account *one) { return one->is_drained_; });
 
 	if (!missing_.empty() && !handler_works_ && !is_stopping() && (are_many || are_all))
 		fail(Error("could not start the program: " + missing_[0]->verdict.error));
 	if (!handler_works_ && !is_stopping())
 		return;
-	for (Task *task : std::exchange(missing_, {}))
+	for (Lease *lease : std::exchange(missing_, {}))
 	{
 		if (handler_works_ && messages_left_ > 0)
 		{
-			task->verdict.kind = Verdict::failed;
+			lease->verdict.kind = Verdict::failed;
 			messages_left_--;
 		}
 		else
-			task->verdict.delay = are_many ? missing_delay : Milliseconds();
-		hand_back(*task);
+			lease->verdict.delay = are_many ? missing_delay : Milliseconds();
+		hand_back(*lease);
 	}
+}
+
+bool
+Slots::doubts_program()
+{
+	const std::lock_guard lock(mutex_);
+
+	return !missing_.empty();
 }
 
 /* Including the slots that are granted. */
@@ -199,91 +208,68 @@ Slots::room() const
 {
 	const size_t most = throttle_.is_down() ? 1 : options_.concurrency;
 	const size_t busy = crew_.busy() + arrived_.size();
-	const bool is_reserved = alone_ != nullptr && (!arrived_.empty() || Clock::now() < alone_until_);
 
-	if (stop_at_ != never || stop_requested() || quiet_requested() || busy >= most || is_reserved ||
+	if (stop_at_ != never || stop_requested() || quiet_requested() || busy >= most || Clock::now() < reserved_until_ ||
 		Clock::now() < throttle_.resume_at || log_.is_congested())
 		return 0;
 	return std::min(most - busy, static_cast<size_t>(messages_left_));
 }
 
 void
-Slots::admit(Task &task)
+Slots::start(Account &account, Lease &lease)
 {
-	const bool must_be_alone = task.delivery.alone_time.count() > 0;
-	const auto is_suspect = [](const auto &held) { return held.first->delivery.is_after_crash; };
+	const std::lock_guard lock(mutex_);
 
 	/* the server would not deliver it if the earlier delivery still had its lease */
-	if (const auto earlier = running_.find(task.delivery.subject()); earlier != running_.end())
+	if (const auto earlier = running_.find(lease.delivery.subject()); earlier != running_.end())
 	{
 		earlier->second->interrupt(lease_was_lost);
 		earlier->second->held_until = Clock::time_point();
 		earlier->second->bell->ring();
 	}
-	if (must_be_alone && std::count_if(owners_.begin(), owners_.end(), is_suspect) > 1)
-	{
-		task.verdict = {Verdict::unstarted, "it must run alone after a crash", suspect_delay};
-		return hand_back(task);
-	}
-	/* it was taken before the other one arrived */
-	if (alone_ != nullptr && Clock::now() < alone_until_)
-		task.interrupt(runs_alone);
-	arrived_.push_back(&task);
-	if (!must_be_alone)
+	owners_[&lease] = &account;
+	account.running_++;
+	if (arrived_.empty() && try_start(lease))
 		return;
-	alone_ = &task;
-	alone_until_ = Clock::now() + task.delivery.alone_time;
-	if (unfinished_ > 1)
-		task.turn = Task::waits;
+	arrived_.push_back(&lease);
 	bell.ring();
 }
 
 /* Returns false if it has to wait here. */
 bool
-Slots::try_start(Task &task)
+Slots::try_start(Lease &lease)
 {
-	const std::string subject = task.delivery.subject();
+	const std::string subject = lease.delivery.subject();
 	std::optional<Verdict> refusal;
 
-	if (is_stopping() || Clock::now() >= task.held_until.load())
-		task.interrupt(is_stopping() ? was_stopped : lease_ran_out);
-	if (task.turn == Task::waits && (crew_.busy() == 0 || Clock::now() >= alone_until_))
-	{
-		task.turn = Task::asks;
-		owners_.at(&task)->bell.ring();
-	}
-	if (task.interruption != nullptr)
-		refusal = {Verdict::unstarted, task.interruption.load()};
-	else if (task.turn != Task::may_start || crew_.busy() == options_.concurrency || messages_left_ == 0 ||
-			 running_.contains(subject))
+	if (is_stopping() || Clock::now() >= lease.held_until.load())
+		lease.interrupt(is_stopping() ? was_stopped : lease_ran_out);
+	if (lease.interruption != nullptr)
+		refusal = {Verdict::unstarted, lease.interruption.load()};
+	else if (crew_.busy() == options_.concurrency || messages_left_ == 0 || running_.contains(subject))
 		return false;
 	else
-		refusal = throttle_.hold_back(task.delivery);
+		refusal = throttle_.hold_back(lease.delivery);
 	if (refusal)
 	{
-		task.verdict = *refusal;
-		hand_back(task);
+		lease.verdict = *refusal;
+		hand_back(lease);
 		return true;
 	}
-	if (alone_ == &task)
-	{
-		alone_until_ = Clock::now() + task.delivery.alone_time;
-		bell.ring();
-	}
-	crew_.start(task);
-	running_[subject] = &task;
+	crew_.start(lease);
+	running_[subject] = &lease;
 	messages_left_--;
 	return true;
 }
 
 /*
  * First comes the loop with the fewest messages in progress, and of those the one that has waited longest. Returns the
- * slots that nobody wants.
+ * slots that nobody wants. The claimant is about to call anyway.
  */
 size_t
-Slots::share_out()
+Slots::share_out(const Account *claimant)
 {
-	arrived_.remove_if([&](Task *task) { return try_start(*task); });
+	arrived_.remove_if([&](Lease *lease) { return try_start(*lease); });
 
 	std::vector<Account *> line;
 	size_t left = room();
@@ -291,7 +277,7 @@ Slots::share_out()
 	for (Account *account : accounts_)
 	{
 		left -= std::min(left, account->granted_);
-		if (account->wants_)
+		if (account->more_)
 			line.push_back(account);
 	}
 	std::sort(line.begin(), line.end(), [](const Account *one, const Account *other) {
@@ -303,10 +289,12 @@ Slots::share_out()
 
 		account.granted_ = 1 + (left - 1) / (line.size() - i);
 		account.granted_at_ = Clock::now();
-		account.wants_ = false;
-		account.bell.ring();
+		account.more_ = false;
 		left -= account.granted_;
-		if (account.granted_at_ + grant_time < alarm_.time)
+		/* handlers that end within a millisecond share a call */
+		if (&account != claimant)
+			account.hurry(Clock::now() + Milliseconds(crew_.busy() > 0 ? 1 : 0));
+		if (accounts_.size() > 1 && account.granted_at_ + grant_time < alarm_.time)
 			bell.ring();
 	}
 	return left;
@@ -317,60 +305,66 @@ Slots::claim(Account &account)
 {
 	const std::lock_guard lock(mutex_);
 
-	account.has_withdrawn_ = false;
 	account.granted_ = std::min(account.granted_, room());
-	account.wants_ = account.granted_ == 0;
+	account.more_ = account.granted_ == 0;
 
-	const size_t spare = share_out();
+	const size_t spare = share_out(&account);
 
 	return account.granted_ += spare;
 }
 
 void
-Slots::start(Account &account, const std::vector<Task *> &tasks)
+Slots::note_take(Account &account, size_t taken, bool more, bool is_drained)
 {
 	const std::lock_guard lock(mutex_);
 
+	unfinished_ += taken;
+	if (taken > 0)
+		account.empty_from_ = never;
 	account.granted_ = 0;
-	account.running_ += tasks.size();
-	unfinished_ += tasks.size();
-	/* one that must run alone waits for all others */
-	for (const bool alone : {false, true})
-		for (Task *task : tasks)
-			if ((task->delivery.alone_time.count() > 0) == alone)
-			{
-				owners_[task] = &account;
-				account.empty_from_ = never;
-				admit(*task);
-			}
+	account.more_ = more;
+	account.is_drained_ = is_drained;
+	if (!missing_.empty())
+		bell.ring();
 	share_out();
 }
 
 void
 Slots::withdraw(Account &account)
 {
-	const std::lock_guard lock(mutex_);
-
-	account.granted_ = 0;
-	account.wants_ = false;
-	account.has_withdrawn_ = true;
-	if (!missing_.empty())
-		bell.ring();
-	share_out();
+	note_take(account, 0, false, true);
 }
 
-std::vector<Task *>
-Slots::collect(Account &account)
+bool
+Slots::reserve(Account &account)
 {
 	const std::lock_guard lock(mutex_);
+	const auto is_idle = [&](const Account *one) { return one == &account || one->running_ + one->granted_ == 0; };
 
-	return std::exchange(account.decided_, {});
+	if (reserver_ != &account && Clock::now() < reserved_until_)
+		return false;
+	reserver_ = &account;
+	reserved_until_ = Clock::now() + reservation_time;
+	bell.ring();
+	return std::ranges::all_of(accounts_, is_idle);
 }
 
 void
-Slots::finish(const Task &task, const char *outcome)
+Slots::release(Account &account)
 {
-	log_.print(options_.describe(task, outcome));
+	const std::lock_guard lock(mutex_);
+
+	if (reserver_ != &account)
+		return;
+	reserver_ = nullptr;
+	reserved_until_ = {};
+	share_out();
+}
+
+void
+Slots::forget(const Lease &lease)
+{
+	log_.print(options_.describe(lease, lease.outcome));
 	if (const std::optional<Error> error = log_.error())
 		fail(*error);
 
@@ -381,11 +375,11 @@ Slots::finish(const Task &task, const char *outcome)
 }
 
 void
-Slots::notify(const Task &task)
+Slots::notify(const Lease &lease)
 {
 	const std::lock_guard lock(mutex_);
 
-	(task.bell != nullptr ? *task.bell : bell).ring();
+	(lease.bell != nullptr ? *lease.bell : bell).ring();
 }
 
 void
@@ -423,8 +417,7 @@ Slots::stop()
 		return;
 	stop_at_ = Clock::now() + options_.stop_timeout;
 	bell.ring();
-	for (const Account *account : accounts_)
-		account->bell.ring();
+	hurry_all();
 	if (crew_.busy() > 0 && stop_requested())
 		log_.note(fmt::format("waiting up to {} s for the messages in progress ({}); Ctrl-C kills them",
 							  std::chrono::duration<double>(options_.stop_timeout).count(), crew_.busy()));

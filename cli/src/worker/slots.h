@@ -24,20 +24,27 @@ inline constexpr Milliseconds stop_allowance = kill_delay + Milliseconds(1500);
 class Account
 {
   public:
-	const Bell bell; /* rings when the loop has verdicts or slots, or is to stop */
+	/* Makes the loop's next call due by then. */
+	virtual void hurry(Clock::time_point time) = 0;
+
+	/* The lease has its verdict, and the slots no longer use it. */
+	virtual void finish(Lease &lease) = 0;
+
 	std::atomic<bool> is_connected = false;
-	std::atomic<bool> is_taking = false; /* it may hold messages of which it does not know yet */
+	std::atomic<bool> is_taking = false; /* a call is under way that may bring messages */
 	std::atomic<Clock::time_point> needs_restart_at = never;
+
+  protected:
+	~Account() = default;
 
   private:
 	friend class Slots;
 
-	std::vector<Task *> decided_;
 	size_t running_ = 0;
 	size_t granted_ = 0;
 	Clock::time_point granted_at_;
-	bool wants_ = false;
-	bool has_withdrawn_ = false;
+	bool more_ = false; /* messages may be waiting for a slot, so it is in line for one */
+	bool is_drained_ = false;
 	const char *trouble_ = Health::starting;
 	bool is_refused_ = false;
 	Clock::time_point empty_from_ = never;
@@ -66,19 +73,31 @@ class Slots
 	const char *why_not_ready();
 	void note_trouble(Account &account, const char *trouble);
 
-	/* How many messages the loop may take now; start or withdraw must follow. With none, it is in line for slots. */
+	/* How many messages the loop may take now; note_take or withdraw must follow. With none, it is in line for slots. */
 	size_t claim(Account &account);
-	void start(Account &account, const std::vector<Task *> &tasks);
+	void note_take(Account &account, size_t taken, bool more, bool is_drained);
 
 	/* The loop has nothing to take. */
 	void withdraw(Account &account);
 
-	/* The tasks that have got a verdict. Each must be finished. */
-	std::vector<Task *> collect(Account &account);
-	void finish(const Task &task, const char *outcome);
+	/* Runs it as soon as a slot is free. Account::finish follows. */
+	void start(Account &account, Lease &lease);
 
-	/* Call it after changing held_until, interruption or turn. */
-	void notify(const Task &task);
+	/* Call it after changing held_until or interruption. */
+	void notify(const Lease &lease);
+
+	/* Writes its outcome to the log. */
+	void forget(const Lease &lease);
+
+	/*
+	 * Keeps the slots empty for a delivery that runs alone, for some seconds or until release. Returns whether the other
+	 * loops are idle.
+	 */
+	bool reserve(Account &account);
+	void release(Account &account);
+
+	/* Is it unknown whether the program can be started? Then the slots wait to hear that no other message is ready. */
+	bool doubts_program();
 
 	/* The result of a count of the loop's messages that began then. */
 	void note_count(Account &account, Clock::time_point began, bool is_empty);
@@ -98,32 +117,32 @@ class Slots
 	/* Waiting will not cure this error. Fails, and returns true, if all loops have one. */
 	bool refuse(Account &account, const Error &error);
 
-	/* For the very end. Afterwards no handler uses a task. */
+	/* For the very end. Afterwards no handler uses a lease. */
 	void kill_work();
 
 	const Bell bell;
 
   private:
 	size_t room() const;
-	void hand_back(Task &task);
-	void judge(Task &task);
+	void hand_back(Lease &lease);
+	void judge(Lease &lease);
 	void settle_missing();
-	void admit(Task &task);
-	bool try_start(Task &task);
-	size_t share_out();
+	bool try_start(Lease &lease);
+	size_t share_out(const Account *claimant = nullptr);
+	void hurry_all();
 
 	const WorkerOptions &options_;
 	Log &log_;
 	std::recursive_mutex mutex_;
 	std::vector<Account *> accounts_;
-	std::map<const Task *, Account *> owners_; /* of the tasks that are not handed back yet */
-	std::list<Task *> arrived_;				   /* not started yet */
-	std::map<std::string, Task *> running_;	   /* by subject */
-	std::vector<Task *> missing_;			   /* have this verdict, and wait to learn whether the program works */
+	std::map<const Lease *, Account *> owners_; /* of the leases that are not handed back yet */
+	std::list<Lease *> arrived_;				/* not started yet */
+	std::map<std::string, Lease *> running_;	/* by subject */
+	std::vector<Lease *> missing_;				/* have this verdict, and wait to learn whether the program works */
 	bool handler_works_ = false;
 	bool is_quiet_ = false;
-	Task *alone_ = nullptr;
-	Clock::time_point alone_until_; /* the end of its wait, and then of its time alone */
+	const Account *reserver_ = nullptr;
+	Clock::time_point reserved_until_;
 	Crew crew_;
 	Throttle throttle_;
 	std::int64_t messages_left_;

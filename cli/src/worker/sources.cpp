@@ -5,6 +5,8 @@
 
 #include <fmt/format.h>
 
+#include "worker/queues.h"
+
 namespace queen::cli
 {
 
@@ -17,13 +19,55 @@ Sources::Sources(const Server &server, const Protocol &protocol)
 		numbers_[options_.queues[i]] = i;
 }
 
-void
-Sources::note_all(const Reply &reply)
+/*
+ * The server lets the queues take turns, so one with slow messages would come to fill all slots. So the free slots raise
+ * the queues with a backlog to the same number of messages in progress.
+ */
+std::map<std::string, size_t>
+Sources::shares(size_t slots, const std::vector<Report> &reports)
 {
-	for (const std::string &queue : reply.ready)
-		sources_[number_of(queue)].is_ready = true;
+	std::vector<size_t> running(sources_.size());
+	std::vector<size_t> rivals;
+	std::map<std::string, size_t> found;
+	size_t level = 0;
+
+	for (const auto &[lease, kind] : reports)
+		if (kind != Report::verdict)
+			running[lease->source]++;
+		else if (!lease->delivery.is_job())
+			sources_[lease->source].has_backlog = true; /* the partition's next message may be waiting */
 	for (size_t i = 0; i < sources_.size(); i++)
+		if (sources_[i].has_backlog)
+			rivals.push_back(i);
+	if (rivals.size() < 2)
+		return found;
+	for (size_t given = 0; given < slots; level++)
+		given += std::ranges::count_if(rivals, [&](size_t i) { return running[i] <= level; });
+	for (const size_t i : rivals)
+		if (const size_t share = level - std::min(level, running[i]); share < slots)
+			found[options_.queues[i]] = share;
+	return found;
+}
+
+void
+Sources::absorb(const Call &call, const Reply &reply)
+{
+	std::vector<size_t> taken(sources_.size());
+
+	for (const Delivery &delivery : reply.deliveries)
+		taken[number_of(delivery.queue)]++;
+	for (size_t i = 0; i < sources_.size(); i++)
+	{
+		const auto share = call.shares.find(options_.queues[i]);
+
+		if (reply.deliveries.size() < call.slots)
+			sources_[i].has_backlog = share != call.shares.end() && taken[i] == share->second;
+		else
+			sources_[i].has_backlog |= taken[i] > 0;
+		if (taken[i] > 0)
+			sources_[i].warning.clear();
 		note_problem(i, reply);
+	}
 }
 
 void
@@ -86,15 +130,33 @@ Sources::subscribe_everywhere(size_t index)
 	source.subscribe_at = Clock::now() + 1s;
 }
 
-std::vector<size_t>
-Sources::candidates(Alarm &alarm) const
+bool
+Sources::have_messages(Connection &connection) const
 {
-	std::vector<size_t> found;
+	/* with another epoch, messages may have moved to a node that the worker does not know yet */
+	const OptionalText epoch = server_.epoch();
 
 	for (size_t i = 0; i < sources_.size(); i++)
-		if (sources_[i].is_ready && alarm.is_due(sources_[i].resume_at))
-			found.push_back(i);
-	return found;
+		try
+		{
+			const std::string &queue = options_.queues[i];
+
+			/*
+			 * A handler may just have created a log, in which the group has no lag until it exists. A queue that the role
+			 * may no longer count ends the worker, since it would never be empty.
+			 */
+			if (sources_[i].problem == no_such_group ||
+				has_messages(connection, kind_of_queue(connection, queue), routed_queue(queue, server_.node, epoch),
+							 options_.group_name()))
+				return true;
+		}
+		catch (const Error &error)
+		{
+			if (error.sqlstate != wrong_node)
+				throw;
+			return true;
+		}
+	return false;
 }
 
 } // namespace queen::cli

@@ -44,12 +44,12 @@ fills(std::set<std::string> &set, const std::string &member, size_t size)
 } // namespace
 
 void
-Throttle::pause(const Task &task, Milliseconds least)
+Throttle::pause(const Lease &lease, Milliseconds least)
 {
 	const Clock::time_point now = Clock::now();
 
-	/* the tasks that were running when it went down count as one */
-	if (task.taken_at >= paused_at_ || pauses_ == 0)
+	/* the leases that were running when it went down count as one */
+	if (lease.taken_at >= paused_at_ || pauses_ == 0)
 	{
 		pauses_++;
 		paused_at_ = now;
@@ -59,46 +59,46 @@ Throttle::pause(const Task &task, Milliseconds least)
 }
 
 void
-Throttle::pause_key(Task &task)
+Throttle::pause_key(Lease &lease)
 {
 	if (limited_.size() == most_suspects)
 		limited_.clear();
 
-	LimitedKey &key = limited_[key_of(task.delivery)];
+	LimitedKey &key = limited_[key_of(lease.delivery)];
 
-	if (task.taken_at >= key.since)
+	if (lease.taken_at >= key.since)
 	{
 		key.pauses++;
 		key.since = Clock::now();
 	}
-	task.verdict.delay = task.verdict.delay.value_or(backoff(key.pauses, first_delay, longest_delay));
+	lease.verdict.delay = lease.verdict.delay.value_or(backoff(key.pauses, first_delay, longest_delay));
 	/* the server keeps a partition or a single job waiting, and an admin can end that */
-	if (!task.delivery.key.empty())
-		key.until = std::max(key.until, Clock::now() + *task.verdict.delay);
+	if (!lease.delivery.key.empty())
+		key.until = std::max(key.until, Clock::now() + *lease.verdict.delay);
 }
 
 void
-Throttle::note_answer(const Task &task)
+Throttle::note_answer(const Lease &lease)
 {
-	answered_at_ = std::max(answered_at_, task.taken_at);
+	answered_at_ = std::max(answered_at_, lease.taken_at);
 	pauses_ = retries_ = 0;
 	failures_ = 0;
 	next_retry_at_ = {};
 	failing_.clear();
 	refused_.clear();
-	suspects_.erase(task.delivery.message_id);
-	if (const auto key = limited_.find(key_of(task.delivery));
-		key != limited_.end() && task.taken_at >= key->second.since)
+	suspects_.erase(lease.delivery.message_id);
+	if (const auto key = limited_.find(key_of(lease.delivery));
+		key != limited_.end() && lease.taken_at >= key->second.since)
 		limited_.erase(key);
 }
 
 /* Only messages that have not been tried can tell an outage from a batch of bad ones, so those go on. */
 void
-Throttle::note_failure(const Task &task)
+Throttle::note_failure(const Lease &lease)
 {
 	failures_++;
-	last_failure_ = task.verdict.error.substr(0, task.verdict.error.find(": "));
-	if (!fills(failing_, task.delivery.message_id, failures_of_an_outage))
+	last_failure_ = lease.verdict.error.substr(0, lease.verdict.error.find(": "));
+	if (!fills(failing_, lease.delivery.message_id, failures_of_an_outage))
 		return;
 	if (Clock::now() >= warn_at_)
 	{
@@ -106,15 +106,15 @@ Throttle::note_failure(const Task &task)
 		warn_at_ = Clock::now() + longest_delay;
 	}
 	/* unless trying them buries them */
-	if (task.verdict.kind == Verdict::gone || (task.delivery.attempt == "1" && task.delivery.is_last))
-		pause(task, {});
+	if (lease.verdict.kind == Verdict::gone || (lease.delivery.attempt == "1" && lease.delivery.is_last))
+		pause(lease, {});
 }
 
 void
-Throttle::note_return(Task &task)
+Throttle::note_return(Lease &lease)
 {
-	const Delivery &delivery = task.delivery;
-	Verdict &verdict = task.verdict;
+	const Delivery &delivery = lease.delivery;
+	Verdict &verdict = lease.verdict;
 
 	if (suspects_.size() == most_suspects)
 		suspects_.clear();
@@ -132,24 +132,24 @@ Throttle::note_return(Task &task)
 		log_.warn(
 			"status 429 pauses all keys and partitions; if the URL limits each by itself, pass --on-429 pause-key");
 	/* Retry-After is about its own message, unless the others get it too, and still do after a pause */
-	pause(task,
+	pause(lease,
 		  fills(refused_, key_of(delivery), keys_of_an_outage) && pauses_ > 1 ? verdict.delay.value_or(0ms) : 0ms);
 	verdict.delay = verdict.delay.value_or(backoff(++suspect.returns, first_delay, longest_delay));
 }
 
 void
-Throttle::judge(Task &task)
+Throttle::judge(Lease &lease)
 {
-	const Verdict::Kind kind = task.verdict.kind;
+	const Verdict::Kind kind = lease.verdict.kind;
 
 	if (kind == Verdict::completed || kind == Verdict::hopeless)
-		note_answer(task);
+		note_answer(lease);
 	else if (kind == Verdict::gone || (kind == Verdict::failed && options_.posts_to_url))
-		note_failure(task);
+		note_failure(lease);
 	else if (kind == Verdict::limited && options_.pauses_keys.value_or(false))
-		pause_key(task);
+		pause_key(lease);
 	else if (kind == Verdict::limited || kind == Verdict::unanswered || kind == Verdict::unavailable)
-		note_return(task);
+		note_return(lease);
 }
 
 std::optional<Verdict>

@@ -23,7 +23,7 @@ class Throttle
 	}
 
 	/* Learn from a verdict. One that costs no attempt gets its delay, unless the message is to blame after all. */
-	void judge(Task &task);
+	void judge(Lease &lease);
 
 	/* Call it just before a start. Returns the verdict of a message that is to wait in its queue instead. */
 	std::optional<Verdict> hold_back(const Delivery &delivery);
@@ -52,11 +52,11 @@ class Throttle
 		int pauses = 0;
 	};
 
-	void pause(const Task &task, Milliseconds least);
-	void pause_key(Task &task);
-	void note_answer(const Task &task);
-	void note_failure(const Task &task);
-	void note_return(Task &task);
+	void pause(const Lease &lease, Milliseconds least);
+	void pause_key(Lease &lease);
+	void note_answer(const Lease &lease);
+	void note_failure(const Lease &lease);
+	void note_return(Lease &lease);
 
 	const WorkerOptions &options_;
 	Log &log_;

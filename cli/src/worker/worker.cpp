@@ -105,7 +105,6 @@ class Worker
 	Links links_;
 	std::optional<Cluster> cluster_;
 	std::map<int, Runner> runners_; /* by node */
-	std::shared_ptr<const BucketMap> map_;
 	std::atomic<bool> is_ending_ = false;
 };
 
@@ -123,7 +122,7 @@ Worker::~Worker()
 	for (auto &[node, runner] : runners_)
 		if (runner.thread.joinable())
 		{
-			runner.loop->account.bell.ring();
+			runner.loop->hurry(Clock::now());
 			runner.thread.join();
 		}
 	slots_.kill_work();
@@ -155,13 +154,8 @@ Worker::serve(Runner &runner)
 
 	try
 	{
-		for (Clock::time_point step_at; !is_ending_ && !loop.is_done(); step_at = loop.step())
-		{
-			pollfd bell = {loop.account.bell.get(), POLLIN, 0};
-
-			if (poll(&bell, 1, milliseconds_until(step_at)) > 0)
-				loop.account.bell.clear();
-		}
+		while (!is_ending_ && !loop.is_done())
+			loop.round();
 		runner.is_done = true;
 		slots_.bell.ring();
 	}
@@ -174,21 +168,19 @@ Worker::serve(Runner &runner)
 void
 Worker::tend_loops()
 {
-	const auto before = std::exchange(map_, cluster_ ? cluster_->map() : nullptr);
+	const auto map = cluster_ ? cluster_->map() : nullptr;
 
 	for (auto &[node, runner] : runners_)
 		if (runner.is_done && !std::exchange(runner.has_left, true))
 		{
 			runner.thread.join();
-			slots_.leave(runner.loop->account);
+			slots_.leave(*runner.loop);
 		}
-		else if (map_ != before)
-			runner.loop->account.bell.ring();
-	/* at a stop, the loops stay until their links are broken, since a waiter may hang */
-	if (map_ && !slots_.is_stopping())
+	/* at a stop, the loops stay until their links are broken, since a waker may hang */
+	if (map && !slots_.is_stopping())
 	{
 		std::erase_if(runners_, [](const auto &entry) { return entry.second.has_left; });
-		for (const auto &[number, node] : map_->nodes)
+		for (const auto &[number, node] : map->nodes)
 			if (!runners_.contains(number))
 				runners_[number].loop.emplace(Server{options_, log_, links_, &*cluster_, number}, identity_, slots_,
 											  nullptr);

@@ -1,8 +1,8 @@
 /*
- * task.h: one delivery of a message, from the moment it is taken until its verdict is recorded.
+ * lease.h: one delivery of a message, from the moment it is taken until its verdict is recorded.
  */
-#ifndef QUEEN_CLI_WORKER_TASK_H
-#define QUEEN_CLI_WORKER_TASK_H
+#ifndef QUEEN_CLI_WORKER_LEASE_H
+#define QUEEN_CLI_WORKER_LEASE_H
 
 #include <atomic>
 #include <functional>
@@ -41,11 +41,10 @@ struct Delivery
 
 	std::string lease;
 	Milliseconds lease_time{};
-	Milliseconds heartbeat_interval{};
-	Milliseconds time_limit{}; /* zero: none */
-	Milliseconds alone_time{}; /* zero unless it may be what kills workers */
+	Milliseconds report_time{}; /* how long its outcome may wait for the next call */
+	Milliseconds time_limit{};	/* zero: none */
+	Milliseconds alone_time{};	/* zero unless it may be what kills workers */
 	bool is_last = false;
-	bool is_after_crash = false;
 
 	/* The job or the partition, of which only one delivery may run at a time. */
 	std::string
@@ -114,30 +113,29 @@ class ProgressRelay
 	{
 		const std::lock_guard lock(mutex_);
 
-		if (bell == nullptr || words == latest_)
+		if (!hurry || words == latest_)
 			return;
 		latest_ = words;
 		if (due_at_ != never)
 			return;
 		due_at_ = Clock::now() + std::chrono::seconds(1);
-		bell->ring();
+		hurry(due_at_);
 	}
 
-	/* Moves a change that has waited long enough to unsent, and returns whether there was one. */
-	bool
+	/* Moves a change that has waited long enough to unsent. */
+	void
 	collect(Alarm &alarm)
 	{
 		const std::lock_guard lock(mutex_);
 
 		if (!alarm.is_due(due_at_))
-			return false;
+			return;
 		due_at_ = never;
 		unsent = latest_;
-		return true;
 	}
 
-	const Bell *bell = nullptr; /* of the loop; null for an event, which has no progress */
-	std::string unsent;			/* heartbeats carry it until one is answered */
+	std::function<void(Clock::time_point)> hurry; /* the loop's; empty for an event, which has no progress */
+	std::string unsent;							  /* heartbeats carry it until one is answered */
 
   private:
 	std::mutex mutex_;
@@ -145,16 +143,8 @@ class ProgressRelay
 	Clock::time_point due_at_ = never;
 };
 
-struct Task
+struct Lease
 {
-	/* A delivery that must run alone waits for the others to end, and then for the answer to a heartbeat. */
-	enum Turn
-	{
-		may_start,
-		waits,
-		asks,
-	};
-
 	/* The first reason stays. */
 	void
 	interrupt(const char *reason)
@@ -165,7 +155,6 @@ struct Task
 	}
 
 	Delivery delivery;
-	std::atomic<Turn> turn = may_start;
 	const Bell *bell = nullptr; /* of its handler, while it has one */
 
 	/* The work must be dead by then, because the message may go to another worker. Heartbeats move it. */
@@ -179,30 +168,32 @@ struct Task
 	Clock::duration duration{};
 	mutable ProgressRelay progress;
 
+	/* The verdict is final, and only the loop uses the lease from now on. */
+	std::atomic<bool> has_ended = false;
+
 	/* The rest belongs to its loop. */
 	size_t source = 0;
 	Clock::time_point taken_at;
-	Clock::time_point heartbeat_at;
-	Clock::time_point report_at; /* of a verdict that is held up */
-	Turn reported_turn = may_start;
-	const char *outcome = nullptr;
-	int refusals = 0; /* of its verdict, by the server */
-	bool is_decided = false;
+	Clock::time_point report_at;   /* of a verdict that is held up */
+	const char *outcome = nullptr; /* for the log */
+	int refusals = 0;			   /* of its verdict, by the server */
+	bool waits_to_be_alone = false;
 	bool is_lost = false;
-	bool is_in_doubt = false; /* the connection was lost while the verdict was being recorded */
+	bool is_in_doubt = false; /* a call with its verdict has had no answer */
 };
 
 inline constexpr const char *lease_ran_out = "the lease could not be extended in time";
 inline constexpr const char *lease_was_lost = "the lease was lost";
+inline constexpr const char *was_stopped = "the worker was stopped";
 
-/* Does the work of one task at a time. */
+/* Does the work of one lease at a time. */
 class Handler
 {
   public:
 	virtual ~Handler() = default;
 
 	/* The bell rings when held_until or interruption has changed. */
-	virtual Verdict handle(const Task &task, const Bell &bell) = 0;
+	virtual Verdict handle(const Lease &lease, const Bell &bell) = 0;
 };
 
 using HandlerFactory = std::function<std::unique_ptr<Handler>()>;
