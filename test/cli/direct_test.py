@@ -424,6 +424,29 @@ def late_messages(_):
 
 
 @test
+def alone(_):
+    """a last attempt after a crash waits for the work of other nodes, and then has the worker to itself"""
+    create("lone", "work")
+    db.queen("configure", "lone", "max_delivery_attempts=2")
+    enqueue(nodes[0], "lone", 0)
+    with Worker(db, "lone", "--", *HELD) as crashing:
+        crashing.started(1)
+    enqueue(nodes[1], "lone", 1)
+    program = "echo start >>order; " + HELD[2] + "; echo end >>order"
+    with Worker(db, "lone", "-c", "4", "--", "sh", "-c", program) as worker:
+        worker.started(1)
+        session = nodes[0].session()
+        session.rows("""SELECT queen.change_visibility(message_id, receipt, '1 ms') FROM queen.messages
+            WHERE message_id IN (SELECT message_id FROM queen.list_jobs('lone'))""")
+        worker.wait(lambda: session.value("SELECT attempts FROM queen.list_jobs('lone')") == 2)
+        enqueue(nodes[2], "lone", 2)
+        worker.let_go()
+        worker.log(3)
+        equal(lines(worker.directory / "order"), ["start", "end"] * 3)
+        equal([line.split()[0] for line in lines(worker.directory / "started")], ["1", "0", "2"])
+
+
+@test
 def hung_for_send(_):
     """send gives up a node that hangs"""
     create("stuck", "log")
@@ -476,7 +499,7 @@ def stopped_proxy(_):
 
 @test
 def failover(_):
-    """both follow a failover, also with a lease from before it"""
+    """both follow a failover, which repeats the running message without using an attempt"""
     create("over", "log")
     names = keys()[2:]
     with Worker(db, "over", "--", *HELD) as worker, Send("over", *BY_K, "--commit-every", "1") as send:
@@ -490,7 +513,8 @@ def failover(_):
         await_nodes()
         send.end(0, events(names, 1))
         worker.let_go()
-        equal(worker.outcomes(2), [("over", 1, "completed")] * 2)
+        equal(worker.outcomes(3), [("over", 1, "completed")] * 2 + [("over", 1, "lost")])
+        contains(worker.notes(), "warning: node 2: message", "delivered again")
         worker.stop()
 
 

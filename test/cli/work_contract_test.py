@@ -36,12 +36,12 @@ def identity(db: Database) -> None:
     equal(db.rows("workers", "--processes"), [])
 
 
-def statements_of_backlog(db: Database, jobs: int) -> list[str]:
+def statements_of_backlog(db: Database, jobs: int, **environment: str) -> list[str]:
     """What the server logs while a worker completes so many jobs."""
     log = Path(os.environ["QUEEN_SERVER_LOG"])
     before = len(lines(log))
     send(db, *range(jobs), queues=["jobs"])
-    with Worker(db, "jobs", "-c", "1", "--", "true", PGOPTIONS="-c log_statement=all") as worker:
+    with Worker(db, "jobs", "-c", "1", "--", "true", PGOPTIONS="-c log_statement=all", **environment) as worker:
         equal(worker.outcomes(jobs), [("jobs", 1, "completed")] * jobs)
         worker.stop()
         assert "warning" not in worker.notes()
@@ -54,6 +54,16 @@ def one_statement(db: Database) -> None:
     calls = [text for text in statements_of_backlog(db, 100) if "queen.worker_" in text]
     equal([text for text in calls if not text.startswith("queen_")], [])
     assert any(all("worker_wait" in text and '"complete"' in text for text in pair) for pair in zip(calls, calls[1:]))
+
+
+@test
+def pace(db: Database) -> None:
+    """QUEEN_PACE reaches the server, as does the time that a job has run; a bad value is an error"""
+    calls = "".join(statements_of_backlog(db, 1, QUEEN_PACE="100"))
+    contains(calls, '"pace_ms":100', '"ran_us":')
+    assert "may_block" not in calls
+    for value in "-1", "1001", "25ms", "fast":
+        contains(db.error("work", "jobs", "--", "true", status=2, QUEEN_PACE=value), "QUEEN_PACE", "0 to 1000")
 
 
 @test

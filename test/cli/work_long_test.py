@@ -213,7 +213,7 @@ def unanswered(db):
     with Worker(db, "jobs", "--", "true", PGOPTIONS="-c synchronous_commit=on") as worker:
         try:
             worker.wait(lambda: db.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-                                       " AND query ~ 'worker_take'"))
+                                       " AND query ~ 'worker_wait'"))
             end_sessions(db)
         finally:
             db.sql("ALTER SYSTEM RESET ALL")

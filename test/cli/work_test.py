@@ -220,7 +220,7 @@ def guard_killed(db):
 
 @test
 def concurrency(db):
-    """two connections serve many programs, one for each partition"""
+    """one or two connections serve many programs, one for each partition"""
     create(db)
     for partition in "abc":
         send(db, 1, 2, 3, 4, 5, partition=partition)
@@ -228,8 +228,8 @@ def concurrency(db):
         worker.started(18)
         worker.wait(lambda: is_waiting(db))
         equal(len(worker.started(18)), 2 * 18)
-        equal(db.value("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'queen' AND datname = %s",
-                       db.name), 2)
+        contains([1, 2], db.value("""SELECT count(*) FROM pg_stat_activity
+            WHERE application_name = 'queen' AND datname = %s""", db.name))
         worker.let_go()
         rows = worker.log(30)
         for partition in "abc":
@@ -242,8 +242,8 @@ def shares(db):
     create(db)
     send(db, *range(20))
     db.sql("SELECT queen.enqueue_batch('more', '[1, 2, 3]')")
-    equal([row["queue"] for row in db.rows("work", *BOTH, "more", "jobs", "-n", "6", "--", "true")],
-          [*BOTH, "more"] * 2)
+    turns = [row["queue"] for row in db.rows("work", *BOTH, "more", "jobs", "-n", "6", "--", "true")]
+    equal((sorted(turns[:3]), turns[3:]), ([*BOTH, "more"], turns[:3]))
     with Worker(db, *BOTH, "-c", "2", "--", "sh", "-c", '[ $QUEEN_QUEUE = log ] || exec sleep 600') as worker:
         equal(worker.outcomes(18), [("log", 1, "completed")] * 18)
 
@@ -298,7 +298,7 @@ def idle(db):
     """an idle worker waits in one call, wakes for a message, and leaves no session behind"""
     def is_quiet():
         return db.sql("""SELECT 1 FROM pg_stat_activity WHERE application_name = 'queen' AND datname = %s
-            HAVING count(*) = 2 AND max(query_start) < now() - interval '1.5 s'""", db.name)
+            HAVING count(*) = 1 AND max(query_start) < now() - interval '1.5 s'""", db.name)
 
     create(db)
     with Worker(db, *BOTH, "--", "true") as worker:
