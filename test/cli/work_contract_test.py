@@ -60,7 +60,7 @@ def one_statement(db: Database) -> None:
 def pace(db: Database) -> None:
     """QUEEN_PACE reaches the server, as does the time that a job has run; a bad value is an error"""
     calls = "".join(statements_of_backlog(db, 1, QUEEN_PACE="100"))
-    contains(calls, '"pace_ms":100', '"ran_us":')
+    contains(calls, '"pace_ms": 100', '"ran_us":')
     assert "may_block" not in calls
     for value in "-1", "1001", "25ms", "fast":
         contains(db.error("work", "jobs", "--", "true", status=2, QUEEN_PACE=value), "QUEEN_PACE", "0 to 1000")

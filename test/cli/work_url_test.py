@@ -39,7 +39,7 @@ def request(db):
     with Endpoint() as endpoint:
         equal([row["outcome"] for row in drain(db, endpoint, *BOTH, "-g", "hooks", "-H", "X-Shop: 7")],
               ["completed"] * 3)
-    first, second, third = endpoint.requests
+    first, second, third = sorted(endpoint.requests, key=lambda one: one.headers["Queen-Queue"])
     equal((first.body, second.body, third.body), (b'{"n": 1.10}', bytes(range(256)) * 5000, b""))
     job_key, pushed_key = content_key(job, first.body), content_key(pushed, second.body)
     for got, expected in [

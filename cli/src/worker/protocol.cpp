@@ -440,7 +440,7 @@ Protocol::wait(Connection &connection, const Call &call) const
 									.append(queues_of(call))
 									.sql(", ")
 									.array(std::vector(options_.queues.size(), options_.group_name()))
-									.named("slots", static_cast<std::int64_t>(call.looks ? 1 : call.slots))
+									.named("slots", std::to_string(call.looks ? 1 : call.slots))
 									.named("reports", json_of_reports(connection, call.reports))
 									.named("timeout", fmt::format("{} ms", call.timeout.count()))
 									.named("options", options_of(connection, call))
