@@ -24,6 +24,8 @@ inline constexpr Milliseconds stop_allowance = kill_delay + Milliseconds(1500);
 class Account
 {
   public:
+	virtual ~Account() = default;
+
 	/* Makes the loop's next call due by then. */
 	virtual void hurry(Clock::time_point time) = 0;
 
@@ -33,9 +35,6 @@ class Account
 	std::atomic<bool> is_connected = false;
 	std::atomic<bool> is_taking = false; /* a call is under way that may bring messages */
 	std::atomic<Clock::time_point> needs_restart_at = never;
-
-  protected:
-	~Account() = default;
 
   private:
 	friend class Slots;
