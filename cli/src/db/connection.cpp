@@ -553,12 +553,6 @@ Connection::options_for_node(std::map<std::string, std::string> keywords) const
 	return options;
 }
 
-std::map<std::string, std::string>
-Connection::keywords() const
-{
-	return keywords_of(get());
-}
-
 bool
 Connection::takes_any_host() const
 {

@@ -120,9 +120,6 @@ class Connection
 	/* Throws "WHAT needs all nodes …" if has_left_out_node. */
 	void require_all_nodes(const std::string &what) const;
 
-	/* Those that have a value, from whichever source, including the password. */
-	std::map<std::string, std::string> keywords() const;
-
 	/* Has it a list of hosts, and no target_session_attrs to choose among them? */
 	bool takes_any_host() const;
 

@@ -271,15 +271,19 @@ Loop::send(const Call &call)
 	sent_at_ = Clock::now();
 	may_have_taken_ |= call.slots > 0;
 	is_taking = may_have_taken_;
-	/* behind a pooler, the server takes a long silence for a death */
+	/* behind a pooler, the server takes a long silence for a death, and a second session shows that the pooler lives */
+	const Clock::time_point vouch_at = std::max(vouched_at_ + Waker::interval, sent_at_ + 500ms);
+
 	if (is_pooled_)
-		hurry(sent_at_ + Waker::interval);
+		hurry(vouch_at);
 	note_call(call.timeout > 0ms);
 	try
 	{
 		Reply reply = protocol_.wait(*connection_, call);
 
 		note_call(false);
+		if (is_pooled_ && Clock::now() >= vouch_at)
+			vouched_at_ = vouch_at;
 		return reply;
 	}
 	catch (const Error &error)

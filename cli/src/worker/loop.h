@@ -60,9 +60,10 @@ class Loop final : public Account
 	OptionalText checked_epoch_;
 
 	std::list<Lease> held_;
-	std::int64_t take_ = 0;		/* the number of the last call */
-	std::int64_t seen_ = 0;		/* and of the last one that was answered */
-	Clock::time_point sent_at_; /* of the last call */
+	std::int64_t take_ = 0;		   /* the number of the last call */
+	std::int64_t seen_ = 0;		   /* and of the last one that was answered */
+	Clock::time_point sent_at_;	   /* of the last call */
+	Clock::time_point vouched_at_; /* its last wake that was only a sign of life */
 	bool may_have_taken_ = false;
 	bool is_ready_ = true; /* a take would probably get something */
 	bool is_pooled_ = false;
