@@ -18,7 +18,7 @@ module Queen
     attr_accessor :checkpoint # :nodoc:
     # The JSON with which the job is completed, and whether it has asked to keep that.
     attr_accessor :result, :keep_result # :nodoc:
-    attr_writer :steps, :executions, :meter # :nodoc:
+    attr_writer :steps, :executions # :nodoc:
 
     delegate :step, :sleep_for, :sleep_until, :wait_for, :children, :needs, to: :steps
 
@@ -103,7 +103,7 @@ module Queen
     # Tells the web UI and Queen.get_job how far the job is. A heartbeat sends that a second later.
     def progress(done, total = nil, text = nil)
       values = Progress.check(done, total, text)
-      @meter&.note(values)
+      @lease&.progress(values) unless offset
       nil
     end
 

@@ -47,6 +47,9 @@ module Queen
     end
   end
 
+  # The worker has no such job class. One of another release may have it, so the job waits.
+  class UnknownJobClass < Postpone; end
+
   # Raised in a thread whose work must end now. It is no StandardError, so that a plain rescue lets it pass.
   class Interrupt < Exception; end # rubocop:disable Lint/InheritException
 

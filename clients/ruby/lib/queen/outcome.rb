@@ -116,8 +116,8 @@ module Queen
     end
 
     # The server reads a completion fastest with its keys in this order.
-    def report(lease, committed = nil)
-      { **@fields.slice(:id), lease:, outcome: kind, **@fields, committed: }.compact
+    def report(lease, committed = nil, ran_us = nil)
+      { **@fields.slice(:id), lease:, outcome: kind, **@fields, committed:, ran_us: }.compact
     end
   end
 end

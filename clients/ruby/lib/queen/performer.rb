@@ -4,6 +4,8 @@ module Queen
   # Runs the application's code for a delivery.
   module Performer
     NO_JOB = 'the message is no Active Job: it must be JSON such as {"job_class": "MyJob", "arguments": []}'
+    # Seconds for which a job of an unknown class is postponed.
+    UNKNOWN_DELAY = 10
 
     class << self
       def perform(delivery)
@@ -88,10 +90,15 @@ module Queen
         data.dig("queen", "counted") && !delivery.headers.key?(Successors::COUNT)
       end
 
-      # An unknown name raises NameError and is retried: the next deployment may know it.
       def check_class(name)
-        found = name.constantize
+        found = name.safe_constantize or postpone_unknown(name)
         raise Fail, "#{name} is no Active Job class" unless found.is_a?(Class) && found < ActiveJob::Base
+      end
+
+      def postpone_unknown(name)
+        reason = "this worker does not know the job class #{name.truncate(200)}"
+        Notice.once "#{reason}, so it postpones such jobs"
+        raise UnknownJobClass.new(reason, delay: UNKNOWN_DELAY)
       end
     end
   end

@@ -180,7 +180,7 @@ module Queen
 
       job_id = (Performer.peek(lease.current) || {})["job_id"] || lease.current.message_id
       queen_clock.note(job_id, Time.now.to_f + (outcome.delay || (answer["delay_ms"].to_f / 1000)))
-      raise outcome.error unless outcome.kind == :postpone
+      raise outcome.error if outcome.kind != :postpone || outcome.error.is_a?(UnknownJobClass)
     end
 
     def queen_outcome(delivery)

@@ -12,46 +12,46 @@ require "active_support/fork_tracker"
 require "queen/outcome"
 require "queen/performer"
 require "queen/worker/clock"
+require "queen/worker/answers"
 require "queen/worker/backoff"
 require "queen/worker/batch"
 require "queen/worker/batch_part"
-require "queen/worker/capacity"
 require "queen/worker/checkup"
 require "queen/worker/completion"
 require "queen/worker/connector"
 require "queen/worker/declaration"
+require "queen/worker/discovery"
 require "queen/worker/extension"
 require "queen/worker/handler"
 require "queen/worker/health"
 require "queen/worker/inventory"
 require "queen/worker/lease"
-require "queen/worker/leases"
 require "queen/worker/log"
 require "queen/worker/loop"
 require "queen/worker/mailbox"
 require "queen/worker/meter"
 require "queen/worker/own_commits"
+require "queen/worker/prefetched"
 require "queen/worker/protocol"
 require "queen/worker/recurring"
 require "queen/worker/runner"
 require "queen/worker/schedule"
 require "queen/worker/series"
+require "queen/worker/server"
 require "queen/worker/session"
 require "queen/worker/slot"
 require "queen/worker/slots"
 require "queen/worker/sources"
 require "queen/worker/statements"
-require "queen/worker/taker"
-require "queen/worker/turns"
-require "queen/worker/waiter"
+require "queen/worker/waker"
 require "queen/worker/witness"
 
 module Queen
   # Runs jobs and consumers until it is stopped.
   #
-  # The waiter sleeps in the database until there is work. The loop takes it, keeps its leases and reports how it ended.
-  # Each has a thread and a connection, and the slots run the handlers. The thread that calls #run only starts and stops
-  # them, so that a database that does not answer cannot keep the worker from ending.
+  # The loop takes messages and reports how they ended, the slots run the handlers, and the waker ends the loop's sleep
+  # in the database. The thread that calls #run only starts and stops them, so that a database that does not answer
+  # cannot keep the worker from ending.
   class Worker
     include Clock
 
@@ -85,7 +85,7 @@ module Queen
       shut_down
     ensure
       @loop&.kill
-      @health&.close
+      [@discovery, @waker, @server, @health].compact.each(&:close)
       Log.flush(TIME_TO_LEAVE)
       ActiveSupport::ForkTracker.unregister(at_fork)
       traps&.each { |signal, handler| trap(signal, handler) }
@@ -127,21 +127,29 @@ module Queen
 
     # Otherwise the exit of such a process would end the worker's sessions, and its life would hide the worker's death.
     def discard_sockets
-      [@loop, @loop&.waiter].compact.each { |part| part.session.discard }
-      @loop&.witness&.discard
+      [@server, @waker].compact.each(&:discard)
       @health&.close
     end
 
     def start
-      @loop = Loop.new(@settings, @sources)
+      assemble
       @health = ENV["QUEEN_HEALTH"].presence&.then { |address| Health.new(address, @loop) }
       Rails.application.eager_load!
       Configuration.check
       Pools.home.release_connection
       Pools.home.flush!
-      @loop.prepare
+      @server.prepare
       announce
-      @loop.start { |error| ended(error) }
+      @loop.run { |error| ended(error) }
+      [@waker, @discovery].each { |part| part.start { |error| ended(error) } }
+    end
+
+    def assemble
+      worker_id = SecureRandom.uuid
+      @server = Server.new(worker_id, @settings, @sources)
+      @waker = Waker.new(worker_id)
+      @loop = Loop.new(@settings, @sources, @server, @waker)
+      @discovery = Discovery.new(@sources, @waker, @loop)
     end
 
     def announce
@@ -157,10 +165,11 @@ module Queen
     def shut_down
       @loop.stop
       Log.info "worker is stopping"
-      await(@stop_timeout) { @loop.settled? || impatient? }
+      await(@stop_timeout) { !@loop.holding? || impatient? }
       @loop.slots.interrupt
-      await(TIME_TO_RECORD) { !@loop.holding? }
-      @loop.join(TIME_TO_LEAVE) unless @loop.holding?
+      # A call that is under way may yet bring deliveries, which must be given back.
+      await(TIME_TO_RECORD) { !@loop.holding? && @server.failing? }
+      @loop.join(TIME_TO_LEAVE) if !@loop.holding? && @server.failing?
       raise @error if @error
       raise Error, "some results could not be recorded or confirmed: their messages may run again" if @loop.holding?
 

@@ -12,7 +12,7 @@ module Queen
       # libpq gives no SQLSTATE for a login, and the server may speak another language.
       REFUSAL = /authentication failed|no password supplied|auth?entifi|autentica|подлинност|認証|认证/i
 
-      attr_reader :resume_at, :reason
+      attr_reader :reason
 
       def initialize
         reset
@@ -20,26 +20,22 @@ module Queen
 
       def reset
         @pause = FIRST
-        @resume_at = 0.0
         @reason = @refused_at = nil
       end
 
-      # Rails blames the password for any error that has the user's name in it, so the cause counts.
+      # Returns the pause. Rails blames the password for any error that has the user's name in it, so the cause counts.
       def failed(reason, longest = LONGEST, error: nil)
         Log.warn(reason) unless reason == @reason
         @reason = reason
         words = [error, error&.cause].grep(PG::Error).map { _1.message.b }.join.force_encoding(Encoding::UTF_8)
         @refused_at = words.scrub.match?(REFUSAL) ? @refused_at || now : nil
-        @resume_at = now + ([@pause, longest].min * rand(0.5..1.0))
+        pause = [@pause, longest].min * rand(0.5..1.0)
         @pause = [@pause * 2, LONGEST].min
+        pause
       end
 
       def refused_for?(seconds)
         now > (@refused_at || Float::INFINITY) + seconds
-      end
-
-      def over?
-        now >= @resume_at
       end
     end
   end

@@ -42,14 +42,14 @@ module Queen
           @pairs.one? ? in_progress.first.finish(outcome) : halve(outcome)
           @failed_at = now
         end
-        @slots.notify
+        report(in_progress) if @parts.any?
       end
 
       private
 
       def advance(lease, last)
         following = lease.deliveries[last.offset - lease.deliveries.first.offset + 1]
-        following ? lease.current = following : lease.finish(Outcome.new(:complete, last))
+        following ? lease.advance(following) : lease.finish(Outcome.new(:complete, last))
       end
 
       def halve(outcome)
@@ -65,7 +65,7 @@ module Queen
       def confirm(leases)
         pause = FIRST_PAUSE
         until (leases = unconfirmed(leases)).empty?
-          @slots.notify if leases.count { |lease| !lease.confirmed_since?(@failed_at) && lease.hasten }.positive?
+          leases.each { |lease| lease.hasten unless lease.confirmed_since?(@failed_at) }
           sleep pause
           pause = [pause * 2, LONGEST_PAUSE].min
         end
@@ -75,8 +75,13 @@ module Queen
       def unconfirmed(leases)
         over, held = leases.reject(&:finished?).partition { |lease| lease.gone? || @slots.closed? }
         finish(over, :requeue)
-        @slots.notify if over.any?
+        report(over)
         held.all? { |lease| lease.confirmed_since?(@failed_at) && !@slots.abandoned?(lease.subject) } ? [] : held
+      end
+
+      # Partitions that have ended do not wait for the rest of the batch.
+      def report(leases)
+        leases.select(&:finished?).map(&:patience).min&.then { |seconds| @slots.hurry(seconds) }
       end
 
       def finish(leases, kind)

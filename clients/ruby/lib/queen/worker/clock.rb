@@ -4,6 +4,8 @@ module Queen
   class Worker
     # Time that no adjustment of the system's clock can move.
     module Clock
+      NEVER = Float::INFINITY
+
       private
 
       def now

@@ -7,7 +7,8 @@ module Queen
     class Declaration
       include Clock
 
-      INTERVAL = 1
+      # The server asks for a declaration when a consumer group is missing.
+      NO_GROUP = "42704"
       # Seconds for which a burst waits for a declaration that another transaction holds up.
       PATIENCE = 10
 
@@ -25,11 +26,7 @@ module Queen
         @started_at = now
       end
 
-      def due_at
-        return 0 unless @sources.list.equal?(served)
-
-        @asked ? @declared_at + INTERVAL : Float::INFINITY
-      end
+      def due? = @asked || !@sources.list.equal?(served)
 
       def settled?
         @repeat || now > @started_at + PATIENCE
@@ -51,8 +48,7 @@ module Queen
         result = send_declaration(list)
         check(list) unless served
         @served = list
-        @declared_at = now
-        @asked = !result["done"]
+        @asked = false
         @repeat = true if result["done"]
         @complete = list.to_set if result["done"]
         log(result)
@@ -61,10 +57,15 @@ module Queen
       # Reads the result of any other call. A queue that goes wrong later stops the worker only if it has no other.
       def note(result)
         @asked = true if result["declare"]
+        return if result.fetch("problems").empty?
+
         errors = setup_errors(result)
         raise errors.first if errors.any? && errors.size >= @sources.list.size && !@sources.open?
 
-        errors.each { |error| warn_once "a queue is passed over: #{error.message}" }
+        result.fetch("problems").each do |problem|
+          sqlstate, error = problem.values_at("sqlstate", "error")
+          warn_once "a queue is passed over: #{Database.advise(sqlstate, error) || error}" unless sqlstate == NO_GROUP
+        end
       end
 
       private

@@ -4,27 +4,24 @@ module Queen
   class Worker
     # What the worker holds under one token: a job, or consecutive messages of a partition. Its state is one of:
     #
-    # [:parked]     it may not start yet, and heartbeats promise that it will not
-    # [:confirming] it starts once a heartbeat has been answered
-    # [:queued]     the next free slot runs it
-    # [:running]    a slot has it
-    # [:finished]   its outcome is still to be reported
+    # [:ready]    it may start when a slot is free
+    # [:parked]   its heartbeats promise that it will ask before it starts
+    # [:asking]   its heartbeats ask to start
+    # [:alone]    its heartbeats ask to run alone
+    # [:running]  a slot has it
+    # [:finished] its outcome is still to be reported
     class Lease
       include Clock
       extend Clock
 
-      # After fewer seconds of waiting for a slot, the server's own count of the run time is good enough.
-      NOTABLE_WAIT = 0.01
+      STARTS = { asking: "now", alone: "alone" }.freeze
 
-      # Seconds after which a cancellation is noticed at the latest.
-      class_attribute :longest_heartbeat, default: 5
-
-      attr_reader :token, :subject, :deliveries, :state, :outcome, :deadline, :renew_at, :report_at,
-                  :taken_at, :started_at, :heartbeat_interval, :commits
-      # The delivery in progress, and the mailbox of its slot.
-      attr_accessor :current, :news
-      # Leases that share a slot, as the partitions of a batch do, have the first of them here.
-      attr_writer :bundle
+      # The subject is the job or the partition, which stays the same in another delivery.
+      attr_reader :token, :subject, :deliveries, :outcome, :deadline, :commits
+      # The delivery in progress.
+      attr_reader :current
+      # The mailbox of its slot.
+      attr_accessor :news
 
       # The block completes each lease up to its delivery, and returns whether it could.
       def self.completing(ends)
@@ -36,31 +33,32 @@ module Queen
       end
 
       # The time counts from before the statement, so that the lease ends here no later than in the database.
-      def initialize(taken, asked_at)
+      # A test helper's lease has no loop.
+      def initialize(taken, asked_at, loop = nil)
         @taken = taken
+        @loop = loop
         @token = taken.fetch("lease")
         @commits = OwnCommits.new(taken["server_run"])
-        @subject = taken.values_at("queue", "group", "partition", "id")
+        @subject = taken["id"] || taken.values_at("queue", "group", "partition")
         @deliveries = Delivery.all_of(taken, self)
         @current = deliveries.first
-        @heartbeat_interval = [taken.fetch("heartbeat_ms") / 1000.0, longest_heartbeat].min
-        @state = :parked
+        @state = taken.key?("alone_ms") ? :alone : :ready
         @taken_at = now
-        @report_at = @completed_at = 0
-        @mutex = Mutex.new
-        renewed(asked_at, taken.fetch("lease_ms"))
+        @completed_at = 0
+        renew(asked_at, taken.fetch("lease_ms"))
       end
 
-      def bundle = @bundle || self
-      def source = subject.first(2)
+      def source = @taken.values_at("queue", "group")
       def log? = @taken.key?("partition")
       def attempt = @taken.fetch("attempt")
-      def last_attempt? = @taken.fetch("is_last", false)
-      def after_crash? = @taken.fetch("after_crash", false)
-      def time_alone = @taken["alone_ms"]&.fdiv(1000)
+      def last_attempt? = @taken.key?("is_last")
       def time_limit = @taken["time_limit_ms"]&.fdiv(1000)
-      def parked? = state == :parked
-      def finished? = state == :finished
+      # Seconds for which its outcome may wait for the next call.
+      def patience = @taken.fetch("report_ms", 0) / 1000.0
+      def ready? = @state == :ready
+      def alone? = @state == :alone
+      def finished? = @state == :finished
+      def started? = !@started_at.nil?
       def told_to_stop? = @stopping || false
       def stopping? = told_to_stop? || cancelled?
       def interrupted? = @interrupted || false
@@ -68,78 +66,82 @@ module Queen
       # Whether the handler was told that its result no longer counts, and so may have ended early.
       def signalled? = @signalled || false
 
-      # A slot and the loop may want a queued lease at the same time. Returns whether it was in one of those states.
-      def move(from:, to:)
-        @mutex.synchronize do
-          return false unless Array(from).include?(state)
+      # Whether another job's crash would do it harm while it waits for a slot, or has become likely to.
+      def at_risk?
+        last_attempt? || @taken.key?("after_crash") || now > @taken_at + (@taken.fetch("heartbeat_ms") / 2000.0)
+      end
 
-          @started_at = now if to == :running
-          @renew_at = 0 if %i[parked confirming].include?(to)
-          @state = to
-          true
-        end
+      def park
+        @state = :parked
+      end
+
+      # Returns whether it was parked.
+      def ask
+        (@state == :parked).tap { @state = :asking }
+      end
+
+      def start
+        @state = :running
+        @started_at = now
+      end
+
+      # A heartbeat soon completes the earlier messages, so that a crash counts against the right one.
+      def advance(delivery)
+        @current = delivery
+        meter.note(delivery.offset)
+      end
+
+      def progress(values)
+        meter.note(values) if @loop
       end
 
       def finish(outcome)
         @outcome = outcome
-        @finished_at = now
+        @ran_us = ((now - @started_at) * 1e6).round if started? && !log?
         @state = :finished
       end
 
-      # Does nothing if the lease has started.
-      def requeue(**fields)
-        finish(Outcome.new(:requeue, current, **fields)) if move(from: %i[parked confirming queued], to: :parked)
+      def requeue(**fields) = finish(Outcome.new(:requeue, current, **fields))
+
+      # Its outcome, or a heartbeat unless the server knows no such lease.
+      def report
+        return outcome.report(token, commits.all, @ran_us) if finished?
+
+        heartbeat unless gone?
       end
 
-      # In a log it also completes the earlier messages, so that a crash counts against the right one.
-      def heartbeat
-        report(Outcome.new(:extend, current, started: (false if parked?), progress: @meter&.unsent))
-      end
+      # When its heartbeat will have something new.
+      def news_at = @meter && !gone? && !finished? ? @meter.due_at : NEVER
 
-      def report(outcome = self.outcome)
-        report = outcome.report(token, commits.all)
-        return report unless @meter && started_at && started_at - taken_at >= NOTABLE_WAIT
-
-        report.merge(ran_us: (((@finished_at || now) - started_at) * 1e6).round)
-      end
-
-      # Lets the reports on a job have its progress and its run time. The mailbox is the loop's.
-      def measure(mailbox)
-        current.meter = @meter = Meter.new(mailbox) unless log?
-      end
-
-      def progress_at = @meter && !gone? ? @meter.due_at : Float::INFINITY
-
-      def renewed(asked_at, milliseconds)
+      # The server has extended it only if the answer has a time.
+      def held(asked_at, answer)
         @meter&.sent
-        @renewed_at = asked_at
-        @duration = milliseconds / 1000.0
-        prolong(asked_at, heartbeat_interval)
+        @confirmed_at = asked_at
+        renew(asked_at, answer["lease_ms"]) if answer.key?("lease_ms")
+        return unless answer["start"]
+
+        @hastened = false
+        @state = :ready if @state == :asking
       end
 
       # A transaction has locked the lease, and nobody else can take it until that ends.
-      def locked(asked_at)
-        prolong(asked_at, [heartbeat_interval / 3, 0.5].min)
-      end
+      def locked(asked_at) = prolong(asked_at)
 
       # Whether a heartbeat that was sent since then has been answered, and still holds.
       def confirmed_since?(time) = @confirmed_at >= time && now <= deadline
       def gone? = deadline.infinite?
 
-      # Makes a heartbeat due, and returns whether none was.
+      # Asks the server at once whether the lease holds.
       def hasten
-        (renew_at > now).tap { @renew_at = 0 }
-      end
+        return if @hastened
 
-      # Its outcome could not be recorded just now.
-      def defer
-        @report_at = now + [heartbeat_interval / 3, 0.5].min
+        @hastened = true
+        @loop.hurry(0)
       end
 
       # The server knows no such lease, which is expected once the application has completed it.
       def lost
-        requeue
-        @renew_at = @deadline = Float::INFINITY
+        @deadline = NEVER
         @lost = true unless completing?
         news&.post
       end
@@ -192,10 +194,29 @@ module Queen
 
       private
 
-      def prolong(asked_at, next_heartbeat)
+      def meter = @meter ||= Meter.new(@loop)
+
+      # The server applies a heartbeat with a start, an offset or a progress at once, so those must be new.
+      def heartbeat
+        unsent = @meter&.unsent
+        own = if log?
+                { offset: unsent && current.offset, committed: commits.all }
+              else
+                { id: subject, progress: unsent && Progress.dump(*unsent) }
+              end
+        { lease: token, outcome: :extend, start: @hastened ? "now" : STARTS[@state],
+          started: (false if @state == :parked), **own }.compact
+      end
+
+      def renew(asked_at, milliseconds)
+        @renewed_at = asked_at
+        @duration = milliseconds / 1000.0
+        prolong(asked_at)
+      end
+
+      def prolong(asked_at)
         @confirmed_at = asked_at
-        @renew_at = asked_at + next_heartbeat
-        @deadline = asked_at + (log? ? @duration * 0.9 : @duration)
+        @deadline = asked_at + (log? ? @duration * 0.9 : @duration) unless @deadline == NEVER
       end
     end
   end

@@ -2,207 +2,212 @@
 
 module Queen
   class Worker
-    # Declares, reports and takes, in a thread and on a connection of its own. It runs none of the application's code.
+    # The loop of docs/reference/writing-a-worker.md. Each call states all that the worker holds, and returns its next
+    # deliveries. It has a thread of its own, which runs none of the application's code.
+    #
+    # The lock guards its fields, the prefetched leases and the count of the slots.
     class Loop
       include Clock
 
-      LONGEST_SLEEP = 30
-      # Seconds without a turn after which the loop counts as stuck. That is more than the deadlines of a turn allow.
+      # Seconds for which a call may sleep, if the worker holds nothing and otherwise.
+      IDLE_WAIT = 30
+      BUSY_WAIT = 5
+      # Seconds for which a free slot waits for others, so that they share a call.
+      MOMENT = 0.001
+      # Seconds without a round after which the loop counts as stuck. That is more than the deadlines of a round allow.
       STUCK_AFTER = 300
 
-      attr_reader :session, :waiter, :witness, :slots
+      attr_reader :slots
 
-      def initialize(settings, sources)
-        worker_id = SecureRandom.uuid
+      def initialize(settings, sources, server, waker)
         @burst = settings.burst
-        @sources = sources
-        @mailbox = Mailbox.new
-        @session = Session.new
-        @protocol = Protocol.new(@session, worker_id)
-        @declaration = Declaration.new(@protocol, sources, settings.concurrency)
-        @waiter = Waiter.new(worker_id, sources, @mailbox)
-        @witness = Witness.new(worker_id)
-        @taker = Taker.new(@protocol, settings, sources, waiter)
-        @slots = Slots.new(settings, sources, @mailbox)
-        @leases = Leases.new
-        @capacity = Capacity.new(settings, sources, @leases, @slots)
-        @backoff = Backoff.new
-      end
-
-      # Runs before the threads start, so that a worker that cannot work says so and ends.
-      def prepare
-        @session.connect
-        # It must be waiting when the first job starts. If it cannot connect yet, it says so later.
-        suppress(*Session::ERRORS) { waiter.session.connect }
-        @sources.prepare
-        @declaration.introduce(@session)
-      rescue Extension::Outdated => e
-        @burst ? raise : failed(e)
-      rescue *Session::ERRORS => e
-        raise CannotConnect, "cannot connect: #{e.message.strip}" unless @session.connected?
-
-        raise Database.explain(e) || SetupError.new("cannot start: #{e.message.strip}")
+        @server = server
+        @waker = waker
+        @slots = Slots.new(settings, sources, self)
+        @prefetched = Prefetched.new(settings, sources, slots)
+        @answers = Answers.new
+        @held = Set.new.compare_by_identity
+        @take = @seen = @due_at = 0
+        @more = @calling = @freed = @stopping = @leaving = false
+        @lock = Monitor.new
+        @due = @lock.new_cond
       end
 
       # The block is called when the worker should stop, with the error if there is one.
-      def start(&ended)
+      def run(&ended)
         @ended = ended
-        @turned_at = now
-        [slots, waiter].each { |part| part.start(&ended) }
+        @round_at = now
+        slots.start(&ended)
         @thread = Thread.new do
           Thread.current.name = "queen-loop"
-          turn until @leaving && settled?
-          sign_off
+          round until @stopped
         rescue StandardError, NoMemoryError => e
           ended.call(e)
         end
       end
 
-      def stop
-        @leaving = true
-        quiet
+      # Makes the next call due in so many seconds at the latest.
+      def hurry(seconds)
+        @lock.synchronize do
+          time = now + seconds
+          next if time >= @due_at
+
+          @due_at = time
+          @calling ? @waker.wake_at(time) : @due.signal
+        end
       end
 
-      def quiet
-        @stopping = true
-        slots.close
-        waiter.stop
-        @mailbox.post
+      # A slot calls this when each lease of its bundle has an outcome.
+      def finish(bundle)
+        @lock.synchronize do
+          slots.release(bundle)
+          @freed = true
+          fill
+          hurry_for_more
+          hurry(bundle.map(&:patience).min)
+        end
+      end
+
+      def stop = quiet(leaving: true)
+
+      def quiet(leaving: false)
+        @lock.synchronize do
+          @stopping = true
+          @leaving ||= leaving
+          slots.close
+          fill
+          hurry(0)
+        end
       end
 
       def join(timeout) = !@thread.join(timeout).nil?
-      def live? = @thread.nil? || (@thread.alive? ? now < @turned_at + STUCK_AFTER : @leaving || false)
+      def live? = @thread.nil? || (@thread.alive? ? now < @round_at + STUCK_AFTER : @leaving)
       # Only a restart brings a new password. That would lose outcomes, so leases get as long as they last by default.
-      def refused? = @backoff.refused_for?(holding? ? 300 : 60) || (!holding? && waiter.refused_for?(60))
-      def holding? = !@leases.empty?
-      def settled? = @taker.unanswered.nil? && !holding?
+      def refused? = @server.refused_for?(holding? ? 300 : 60)
+      def holding? = !@held.empty?
 
-      # Why the worker is not ready, or nil. Anyone may ask, so it has none of the server's words.
+      # Why the worker is not ready, or nil.
       def trouble
         return "the worker is stopping" if @stopping
-        return "the worker is starting" unless @thread
-        return @declaration.awaited_update if @declaration.awaited_update
 
-        "the database does not answer" if @backoff.reason || waiter.failing?
+        @thread ? @server.trouble : "the worker is starting"
       end
 
       def kill
         @thread&.kill&.join(1)
-        [slots, waiter].each(&:kill)
-        [@session, witness].each(&:close)
+        slots.kill
       end
 
       private
 
-      def turn
-        results = @mailbox.collect(time_to_sleep).flatten
-        @turned_at = now
-        results.each { |result| note(result) }
-        @stopping ? @leases.unfinished.each(&:requeue) : @capacity.review
-        call if @backoff.over?
-      rescue SetupError, *Session::ERRORS => e
-        failed(e)
-      end
-
-      # A call that has failed may have carried outcomes, heartbeats or a wake-up, so those come first.
-      def call
-        @declaration.introduce(@session) unless @declaration.served
-        report(everything: true, wake: true) if @backoff.reason || @stopping != @said_stopping
-        @declaration.declare if declare_at <= now
-        if room.positive? && (@taker.due_at <= now || @leases.just_ended.any?)
-          take
-        elsif @leases.due_at <= now
-          report
-        end
-        listen
-        @backoff.reset
-      end
-
-      def report(everything: false, **options)
-        stopping = @stopping
-        options = { state: ("stopping" if stopping), unanswered: @taker.unanswered&.then { [_1] }, **options }
-        result = @leases.report(slots, everything:) { |reports| @protocol.report(reports, **options) }
-        @taker.unanswered = nil
-        @said_stopping = stopping
-        note(result)
-      end
-
-      def take
+      def round
+        @round_at = now
+        @server.declare unless @stopping && @server.introduced?
+        reports, request = @lock.synchronize { begin_call }
         asked_at = now
-        result = report_and_take
-        taken = result.fetch("deliveries").map { |delivery| Lease.new(delivery, asked_at) }
-        taken.each { |lease| lease.measure(@mailbox) }
-        waiter.want(!@taker.expecting?)
-        # A job may kill the process at once, and a pooler would hide that unless the worker is waiting.
-        waiter.await_wait if result["pooled"] && taken.any?
-        @capacity.admit(taken)
-        @taker.unanswered = nil
-        note(result)
-      rescue PG::ServerError
-        @taker.unanswered = nil if @session.connected?
-        raise
+        result = @server.wait(reports.values, **request)
+        @lock.synchronize { absorb(reports, result, asked_at) }
+        return @stopped = true if request[:state] == "stopped"
+        return end_burst if result["drained"]
+
+        # The server neither sleeps nor asks for a rest if a stopping worker has nothing to report.
+        rest(@stopping && reports.empty? ? BUSY_WAIT : result.fetch("again_ms") / 1000.0)
+      rescue SetupError, *Session::ERRORS => e
+        failed(e, reports)
       end
 
-      # Leases end at any moment. The reports come last, so that they include all that was counted as ended.
-      def report_and_take
-        ended = @leases.just_ended
-        count = room
-        @leases.report(slots, everything: false) do |reports|
-          @taker.take(@declaration.served, count, reports, ended:, idle: ended.size == @leases.size)
+      # Returns the report of each lease that the server knows, and the other arguments of the call.
+      def begin_call
+        @prefetched.review
+        reports = @held.to_h { |lease| [lease, lease.report] }.compact
+        request = { seconds: timeout, slots: @prefetched.spare_slots, ahead: @prefetched.room, take: @take += 1,
+                    seen: @seen, state:, burst: @burst && @held.all?(&:finished?) }
+        @more = request[:slots].zero?
+        @freed = false
+        @calling = true
+        @waker.wake_at(@due_at = [@server.due_at, *@held.map(&:news_at)].min)
+        [reports, request]
+      end
+
+      # Only a result tells the prefetched leases that a delivery no longer runs alone.
+      def timeout
+        return 0 if @freed && @prefetched.held_back?
+
+        holding? ? BUSY_WAIT : IDLE_WAIT
+      end
+
+      def state
+        return "working" unless @stopping
+
+        @leaving && !holding? ? "stopped" : "stopping"
+      end
+
+      def end_call
+        @calling = false
+        @waker.wake_at(NEVER)
+      end
+
+      def absorb(reports, result, asked_at)
+        end_call
+        @seen = @take
+        @more = result.key?("more")
+        reports.zip(result.fetch("answers")) do |(lease, report), answer|
+          @held.delete(lease) unless @answers.apply(lease, report, answer, asked_at)
+          start([lease]) if answer["start"] && lease.alone?
+        end
+        taken = result.fetch("deliveries").map { |delivery| Lease.new(delivery, asked_at, self) }
+        @held.merge(taken)
+        @prefetched.update(taken.reject(&:alone?), alone: result.key?("alone"))
+        fill
+        hurry_for_more if @freed
+      end
+
+      # Gives the free slots to the leases whose turn it is.
+      def fill
+        return (hurry(0) if @prefetched.give_back) if @stopping
+
+        @prefetched.next_in_line.each do |bundle|
+          if bundle.all?(&:ready?)
+            start(@prefetched.remove(bundle))
+          elsif bundle.count(&:ask).positive?
+            hurry(0)
+          end
         end
       end
 
-      def note(result)
-        @taker.expect_work(result["ready"]) if result["ready"]&.any?
-        witness.start(@session) if result["needs_witness"]
-        @declaration.note(result)
+      def start(bundle)
+        hurry(0) unless slots.add(bundle)
       end
 
-      def listen
-        wanted = room.positive? && !@taker.expecting?
-        return look_once if wanted && @burst && !holding? && @declaration.settled?
-
-        waiter.want(wanted)
-        report(wake: true) if wanted && waiter.claim_wake
+      # Prefetched leases are refilled early only when all have begun.
+      def hurry_for_more
+        hurry(slots.idle? ? 0 : MOMENT) if @more && @prefetched.empty?
       end
 
-      # An empty take does not prove that the queues are empty. A take without a worker lets flows catch up.
-      def look_once
-        @session.query("SELECT queen.worker_take(NULL, '{}', NULL, 0)")
-        @sources.discover(@session)
-        note(@protocol.wait(@sources.list, 0))
-        return if @taker.expecting?
+      def rest(seconds)
+        @lock.synchronize do
+          hurry(seconds)
+          while (left = @due_at - now).positive?
+            @due.wait(left)
+          end
+        end
+      end
+
+      def end_burst
+        return rest(0.1) unless @server.all_declared?
 
         stop
         @ended.call(nil)
       end
 
-      def sign_off
-        waiter.close
-        report(state: "stopped")
-      rescue *Session::ERRORS
-        # Nothing is held, and the server forgets a silent worker by itself.
-        nil
-      end
-
-      # While leases are held, the pause stays short, since they may have been cut.
-      def failed(error)
-        return @backoff.failed(error.message) if error.is_a?(Extension::Outdated)
-
-        setup_error = error.is_a?(SetupError) ? error : Database.explain(error)
-        @ended.call(setup_error) if setup_error
-        reason = setup_error&.message || "a call to the database failed, and will be repeated: #{error.message}"
-        longest = @leases.all.map { |lease| lease.heartbeat_interval / 5 }.min
-        @backoff.failed(reason, longest || Backoff::LONGEST, error:)
-      end
-
-      def room = @stopping ? 0 : @capacity.room
-      def declare_at = @stopping ? Float::INFINITY : @declaration.due_at
-
-      def time_to_sleep
-        return until_time(@backoff.resume_at) if @backoff.reason
-
-        until_time([@leases.due_at, declare_at, (@taker.due_at if room.positive?), now + LONGEST_SLEEP].compact.min)
+      def failed(error, reports)
+        @lock.synchronize do
+          end_call
+          @due_at = NEVER
+          @answers.missed(reports.to_h)
+          @prefetched.park
+        end
+        rest(@server.failed(error, holding: holding?, &@ended))
       end
     end
   end

@@ -2,7 +2,7 @@
 
 module Queen
   class Worker
-    # Passes a job's progress from its thread to the loop.
+    # Passes a job's progress, or a consumer's offset, from its thread to the loop.
     class Meter
       include Clock
 
@@ -11,9 +11,9 @@ module Queen
 
       attr_reader :due_at
 
-      def initialize(mailbox)
-        @mailbox = mailbox
-        @due_at = Float::INFINITY
+      def initialize(loop)
+        @loop = loop
+        @due_at = NEVER
       end
 
       def note(values)
@@ -23,15 +23,15 @@ module Queen
         return if due_at.finite?
 
         @due_at = now + interval
-        @mailbox.post
+        @loop.hurry(interval)
       end
 
-      # The JSON for a heartbeat, or nil. The time is cleared before the values are read, so no change is missed.
+      # The values for a heartbeat, or nil. The time is cleared before the values are read, so no change is missed.
       def unsent
         return @unsent if due_at > now
 
-        @due_at = Float::INFINITY
-        @unsent = Progress.dump(*@latest)
+        @due_at = NEVER
+        @unsent = @latest
       end
 
       def sent

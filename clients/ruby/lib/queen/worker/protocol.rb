@@ -31,22 +31,22 @@ module Queen
         Codec.parse(@session.value(TAKE, @worker_id, *arrays(sources), slots, ascii(reports), with_pid(options)))
       end
 
-      # Without slots, it says which sources are ready. The block is called once the statement has been sent.
-      def wait(sources, seconds, slots = 0, reports = nil, **options, &sent)
-        values = [@worker_id, *arrays(sources), slots, reports && ascii(reports), Codec.interval(seconds),
-                  with_pid(options)]
-        Codec.parse(@session.value(WAIT, *values, wait: seconds, &sent))
+      def wait(sources, seconds, slots = 0, reports = nil, **options)
+        values = [@worker_id, *arrays(sources), slots, ascii(reports), Codec.interval(seconds), with_pid(options)]
+        Codec.parse(@session.value(WAIT, *values, wait: seconds))
       end
 
       private
 
       def arrays(sources)
-        [Codec.array(sources.map(&:first)), Codec.array(sources.map(&:last))]
+        @arrays = [sources.map(&:first), sources.map(&:last)].map { Codec.array(_1) } unless sources.equal?(@sources)
+        @sources = sources
+        @arrays
       end
 
       # A character that the database's encoding lacks would otherwise fail all reports.
       def ascii(reports)
-        JSON.generate(reports, ascii_only: true)
+        JSON.generate(reports, ascii_only: true) if reports
       end
 
       def with_pid(options)

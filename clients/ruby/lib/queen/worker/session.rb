@@ -19,11 +19,10 @@ module Queen
         @connector = Connector.new
       end
 
-      # Returns the rows as hashes of strings. +wait+ is for how many seconds the statement is meant to sleep. The block
-      # is called once it has been sent.
-      def query(sql, *values, wait: 0, &sent)
+      # Returns the rows as hashes of strings. +wait+ is for how many seconds the statement is meant to sleep.
+      def query(sql, *values, wait: 0)
         connect
-        execute(sql, values.map { |value| value&.to_s }, wait, &sent)
+        execute(sql, values.map { |value| value&.to_s }, wait)
       rescue *ERRORS => e
         close if broken?(e)
         raise
@@ -81,13 +80,13 @@ module Queen
         @connection
       end
 
-      def execute(sql, values, wait, &)
+      def execute(sql, values, wait)
         if @prepared
           @connection.send_query_prepared(@prepared[sql] ||= prepare(sql), values, 0, STRINGS)
         else
           @connection.send_query_params(sql, values, 0, STRINGS)
         end
-        exchange(wait, &)
+        exchange(wait)
       rescue *NOT_PREPARED
         raise unless @prepared
 
@@ -107,7 +106,6 @@ module Queen
       def exchange(wait)
         at_once = @connection.sync_flush
         await(IO::READABLE | IO::WRITABLE, patience) until at_once || @connection.sync_flush
-        yield if block_given?
         # Sending a long statement also reads, so its answer may be here already.
         await(IO::READABLE, wait + patience) if at_once
         receive(wait + patience)

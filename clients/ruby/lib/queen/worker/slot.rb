@@ -42,6 +42,7 @@ module Queen
       end
 
       def next_work
+        @slots.finish(@work.leases) if @work
         @work = nil
         @work = @slots.next_work
         @drained = @work.nil?

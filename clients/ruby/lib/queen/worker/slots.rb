@@ -2,12 +2,19 @@
 
 module Queen
   class Worker
-    # Runs leases, a limited number at a time.
+    # Runs bundles of leases, a limited number at a time.
     class Slots
-      def initialize(settings, sources, mailbox)
+      # Seconds for which a delivery that cannot run here is put off.
+      REQUEUE_DELAY = 5
+
+      delegate :hurry, :finish, to: :@loop
+
+      def initialize(settings, sources, loop)
         @settings = settings
         @sources = sources
-        @mailbox = mailbox
+        @loop = loop
+        @busy = 0
+        @running = {}
         @queued = Thread::Queue.new
         @abandoned = Concurrent::Map.new
         @slots = Array.new(settings.concurrency) { |index| Slot.new(index + 1, self) }
@@ -18,11 +25,29 @@ module Queen
         @slots.each { |slot| slot.start(&failed) }
       end
 
-      def add(leases)
-        queued = leases.select { |lease| lease.move(from: %i[parked confirming], to: :queued) }
-        queued.group_by(&:bundle).each_value { |bundle| @queued << bundle }
-      rescue ClosedQueueError
-        leases.each(&:requeue)
+      def free = @settings.concurrency - @busy
+      def idle? = @busy.zero?
+
+      # Gives back the leases that must not start here, and returns whether there were none.
+      def add(bundle)
+        starting = bundle.reject { |lease| refuse(lease) }
+        return false if starting.empty?
+
+        starting.each { |lease| (@running[lease.subject] = lease).start }
+        @busy += 1
+        @queued << starting
+        starting.size == bundle.size
+      end
+
+      def release(bundle)
+        @busy -= 1
+        bundle.each { |lease| @running.delete(lease.subject) if @running[lease.subject].equal?(lease) }
+      end
+
+      # The running lease of the same job or partition. A consumer that has completed its own has let the partition go on.
+      def rival(lease)
+        other = @running[lease.subject]
+        other unless other.nil? || other.finished? || (other.log? && other.completing?)
       end
 
       # Whether a handler of this job or partition has lost its slot, and still runs.
@@ -51,26 +76,30 @@ module Queen
 
       def closed? = @queued.closed?
 
-      # Waits for a bundle and marks it as running. Returns nil once no more will come.
+      # Waits for a bundle. Returns nil once no more will come.
       def next_work
-        while (bundle = @queued.pop)
-          leases = bundle.select { |lease| lease.move(from: :queued, to: :running) }
-          next if leases.empty?
-
-          limits = @sources.batches[leases.first.source]
-          return limits ? Batch.new(leases, limits.messages, self) : Series.new(leases.first, self)
-        end
+        bundle = @queued.pop or return
+        limits = @sources.batches[bundle.first.source] if bundle.first.log?
+        limits ? Batch.new(bundle, limits.messages, self) : Series.new(bundle, self)
       end
 
       def handler(runner, lease)
         Handler.new(runner, lease, @sources.consumer_of(lease.current), @settings.time_limit)
       end
 
-      # Tells the loop that there is something to report.
-      def notify = @mailbox.post
-
       def abandon(leases, handler)
         leases.each { |lease| @abandoned[lease.subject] = handler }
+      end
+
+      private
+
+      def refuse(lease)
+        if closed?
+          lease.requeue
+        elsif abandoned?(lease.subject) || rival(lease)
+          lease.requeue(delay: REQUEUE_DELAY, error: "its previous attempt is still running")
+        end
+        lease.finished?
       end
     end
   end

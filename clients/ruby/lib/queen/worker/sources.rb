@@ -53,6 +53,11 @@ module Queen
         add(@names.grep_v(/\*/))
       end
 
+      # The option of that name of queen.worker_wait.
+      def limits
+        batches.map { |(queue, group), most| { queue:, group:, per_slot: most.partitions, batch_size: most.messages } }
+      end
+
       # Whether queues may appear later.
       def open?
         @everything || @names.grep(/\*/).any?
