@@ -27,15 +27,12 @@ class BatchTest < QueenTest
   end
 
   test "the limits also hold for what comes along with jobs" do
-    configure("orders", "log", max_deliveries: 5) # last attempts are not prefetched
     consume_with(batch_size: 3, max_partitions: 2)
     on_batch { |numbers| @seen << numbers }
     script { |count| Note.transaction { count.times { |n| Queen.push("orders", n, partition: n % 6) } } }
     [6, 24].each do |count|
       ScriptJob.perform_later(count)
-      with_setting(Queen::Worker::Taker, :head_start, 3600) do
-        work_off(%w[default orders], concurrency: 1, batch_size: 50)
-      end
+      work_off(%w[default orders], concurrency: 1, batch_size: 50)
       calls = all_seen
       assert_equal [*0...count], calls.flatten.sort
       assert_empty(calls.select { |numbers| numbers.size > 3 || numbers.uniq { _1 % 6 }.size > 2 })
@@ -124,7 +121,7 @@ class BatchTest < QueenTest
       next @seen << numbers if numbers.size < 20
 
       away = true
-      queen.instance_variable_get(:@lease).leases.each { |lease| lease.renewed(1.0, 0) }
+      queen.lease.leases.each { |lease| lease.held(1.0, { "lease_ms" => 0 }) }
       sleep
     rescue Queen::Interrupt
       refusals = 2
@@ -142,24 +139,20 @@ class BatchTest < QueenTest
       sleep
     end
     push(4, partitions: 4)
-    with_heartbeat(0.05) { work_off(["orders"]) }
+    with_heartbeats { work_off(["orders"]) }
     assert_equal [[], [0, 1, 3]], [dead, all_seen.flatten.sort]
   end
 
-  test "a batch stays whole if its first heartbeat becomes due while it is admitted" do
-    on_batch { |numbers| @seen << numbers.sort }
-    push(4, partitions: 4)
-    with_clock_jump_in(:admit) { work_off(["orders"]) }
-    assert_equal [[0, 1, 2, 3]], all_seen
-  end
-
-  test "a prefetched batch stays whole if its first heartbeat becomes due while it is reviewed" do
-    configure("orders", "log", max_deliveries: 5)
+  test "a prefetched batch stays whole if it has to ask before it starts" do
     consume_with(batch_size: 4)
     on_batch { |numbers| (@seen << numbers.size) && @gate.pop }
     push(8, partitions: 8)
-    with_clock_jump_in(:review) { work_off(["orders"], concurrency: 1, batch_size: 2) }
-    assert_equal [4, 4], all_seen
+    with_heartbeats do
+      start_worker(["orders"], concurrency: 1, batch_size: 2)
+      eventually { @worker.instance_variable_get(:@loop)&.instance_variable_get(:@seen).to_i > 2 }
+      @gate.close
+      assert_equal [4, 4], Array.new(2) { next_seen }
+    end
   end
 
   test "a stop gives back running and prefetched batches unused" do
@@ -201,23 +194,6 @@ class BatchTest < QueenTest
 
   def on_batch(&block)
     script(ScriptConsumer) { |messages| block.call(messages.map(&:body), queen) }
-  end
-
-  # In each call of that method of Capacity, the clock jumps after its first reading. The gate opens once a call has
-  # seen two batches.
-  def with_clock_jump_in(name, &)
-    gate = @gate
-    jumping = Module.new do
-      define_method(:now) { @readings ? @readings.shift || Float::MAX : 0 }
-      define_method(name) do |*arguments|
-        @readings = [0]
-        super(*arguments, &nil)
-        @readings = nil
-        gate.close if @leases.size == 8
-      end
-    end
-    create = Queen::Worker::Capacity.method(:new)
-    Queen::Worker::Capacity.stub(:new, ->(*arguments) { create.call(*arguments).extend(jumping) }, &)
   end
 
   def push(count, partitions:)

@@ -148,7 +148,7 @@ class ConsumerTest < QueenTest
       seen << :interrupted
     end
     Queen.push("orders", "a")
-    with_heartbeat(0.05) do
+    with_heartbeats do
       start_worker(["orders"])
       next_seen
       sql("SELECT FROM queen.seek_to_end('orders', 'billing')")

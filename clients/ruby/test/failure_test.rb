@@ -177,7 +177,7 @@ class FailureTest < QueenTest
       seen << :cancelled
     end
     id = ScriptJob.perform_later.provider_job_id
-    with_heartbeat(0.05) do
+    with_heartbeats do
       start_worker
       next_seen
       # The first heartbeat that shows may have been sent before the rollback.
@@ -261,15 +261,26 @@ class FailureTest < QueenTest
     assert value("SELECT run_at >= created_at + '3 hours' FROM queen.get_job('default', ?)", ids.first)
   end
 
-  test "an unknown class is retried, and what is no job becomes a dead letter" do
+  test "a class that fails to load is retried" do
     configure("default", retry_delay: "1 hour")
+    Dir.mktmpdir do |directory|
+      File.write("#{directory}/broken.rb", "class FailureTest::BrokenJob < AbsentBase; end")
+      FailureTest.autoload(:BrokenJob, "#{directory}/broken.rb")
+      Queen.enqueue("default", { job_class: "FailureTest::BrokenJob" })
+      work_off
+    end
+    assert_match(/\Aretrying NameError.*AbsentBase/, jobs.first.values_at("state", "last_error").join(" "))
+  end
+
+  test "an unknown class is postponed, and what is no job becomes a dead letter" do
     [{ job_class: "NextReleaseJob" }, { job_class: "FailureTest::Trap" }, { job_class: 7 }, "job_class", nil, [],
      { job_class: "NoteJob", arguments: 1 }].each { |message| Queen.enqueue("default", message) }
     sql("SELECT queen.enqueue_bytes('default', '\\xff00')::text")
     Queen.enqueue("default", { job_class: "NoteJob", arguments: ["alive"] })
     work_off(concurrency: 1)
-    assert_equal({ "retrying" => 1, "dead" => 7 }, jobs.pluck("state").tally)
-    assert_match "NextReleaseJob", jobs.first["last_error"]
+    assert_equal({ "scheduled" => 1, "dead" => 7 }, jobs.pluck("state").tally)
+    assert_equal [0, "postponed: this worker does not know the job class NextReleaseJob"],
+                 jobs.first.values_at("attempts", "last_error")
     assert_equal [["alive"], nil], [notes, Trap.sprung]
   end
 

@@ -94,7 +94,7 @@ class LeaseTest < QueenTest
     seen = @seen
     script { (seen << provider_job_id) && sleep }
     ScriptJob.perform_later
-    with_heartbeat(0.05) do
+    with_heartbeats do
       start_worker(concurrency: 1)
       Queen.cancel_job("default", next_seen)
       NoteJob.perform_later("next")
@@ -107,11 +107,11 @@ class LeaseTest < QueenTest
     seen = @seen
     script do
       queen.complete!
-      sleep 0.01 until queen.instance_variable_get(:@lease).renew_at.infinite?
+      sleep 0.01 until queen.lease.gone?
       seen << queen.cancelled?
     end
     ScriptJob.perform_later
-    with_heartbeat(0.05) { work_off }
+    with_heartbeats { work_off }
     assert_equal [false], all_seen
   end
 
@@ -139,7 +139,7 @@ class LeaseTest < QueenTest
     gate = Thread::Queue.new
     script { (seen << queen) && gate.pop }
     id = ScriptJob.perform_later.provider_job_id
-    with_heartbeat(0.05) do
+    with_heartbeats do
       start_worker
       first = next_seen
       sql("SELECT queen.requeue(?, ?)", id, first.instance_variable_get(:@lease).token)
@@ -159,7 +159,7 @@ class LeaseTest < QueenTest
     sql("SELECT FROM queen.dequeue('suspects', visibility => '1 second')")
     sql("SELECT FROM queen.pause('suspects')")
     ScriptJob.perform_later("before")
-    with_heartbeat(0.05) do
+    with_heartbeats do
       start_worker(%w[default suspects])
       assert_equal "before", next_seen
       sql("SELECT FROM queen.resume('suspects')")
@@ -181,7 +181,7 @@ class LeaseTest < QueenTest
     gate = Thread::Queue.new
     script { |number| (seen << number) && gate.pop }
     ids = Array.new(3) { |number| ScriptJob.perform_later(number).provider_job_id }
-    with_heartbeat(0.05) do
+    with_heartbeats do
       start_worker(concurrency: 1, batch_size: 3)
       next_seen
       await_heartbeats(ids.second)

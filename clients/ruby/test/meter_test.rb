@@ -4,17 +4,13 @@ require "test_helper"
 
 # The progress and the run time that a worker reports.
 class MeterTest < QueenTest
-  # Shows the reports to the test, and can change what the server tells the worker.
+  # Shows the reports to the test.
   module Spy
-    mattr_accessor :reports, :heartbeat_ms
-
-    def take(...)
-      super.tap { |result| result["deliveries"].each { _1["heartbeat_ms"] = Spy.heartbeat_ms } if Spy.heartbeat_ms }
-    end
+    mattr_accessor :reports
 
     private
 
-    def ascii(reports) = super.tap { Spy.reports&.concat(reports) }
+    def ascii(reports) = super.tap { Spy.reports&.concat(reports.to_a) }
   end
   Queen::Worker::Protocol.prepend(Spy)
 
@@ -25,20 +21,18 @@ class MeterTest < QueenTest
 
   teardown { Spy.reports = nil }
 
-  test "an early heartbeat brings the last progress to the sender" do
+  test "a heartbeat brings the last progress to the sender" do
     orders = Thread::Queue.new
     script { orders.pop&.each { |values| queen.progress(*values) } until orders.closed? }
     id = ScriptJob.perform_later.provider_job_id
     assert_nil progress_of(id)
-    without_heartbeats do
-      with_interval(0.02) do
-        start_worker
-        { (1..100).map { [_1, 200, "rows"] } => [100, 200, "rows"], [[1/2r]] => [0.5, nil, nil],
-          [[1, nil, "<b>\0\xFF\"#{'👑' * 1000}".b]] => [1, nil, "<b>\uFFFD\uFFFD\"#{'👑' * 194}"],
-          [[2, nil, "é".encode("UTF-16LE")]] => [2, nil, "é"] }.each do |calls, expected|
-          orders << calls
-          eventually { progress_of(id)&.values_at("done", "total", "text") == expected }
-        end
+    with_interval(0.02) do
+      start_worker
+      { (1..100).map { [_1, 200, "rows"] } => [100, 200, "rows"], [[1/2r]] => [0.5, nil, nil],
+        [[1, nil, "<b>\0\xFF\"#{'👑' * 1000}".b]] => [1, nil, "<b>\uFFFD\uFFFD\"#{'👑' * 194}"],
+        [[2, nil, "é".encode("UTF-16LE")]] => [2, nil, "é"] }.each do |calls, expected|
+        orders << calls
+        eventually { progress_of(id)&.values_at("done", "total", "text") == expected }
       end
     end
     assert_kind_of Time, progress_of(id)["at"]
@@ -48,17 +42,17 @@ class MeterTest < QueenTest
 
   test "a progress is sent once, however many heartbeats follow" do
     script do
-      queen.progress(1, 2) || sleep(0.005) until Spy.reports.drop_while { !_1[:progress] }.size > 10
+      queen.progress(1, 2) || sleep(0.005) until Spy.reports.drop_while { !_1[:progress] }.size > 4
     end
     ScriptJob.perform_later
-    with_interval(0) { with_heartbeat(0.01) { work_off } }
+    with_interval(0) { with_heartbeats { work_off } }
     assert_equal ['{"done":1.0,"total":2.0}'], Spy.reports.filter_map { _1[:progress] }
   end
 
   test "a job that ends within the interval sends no progress" do
     script { queen.progress(Spy.reports.size) || sleep(0.005) until Spy.reports.size > 3 }
     ScriptJob.perform_later
-    with_interval(3600) { with_heartbeat(0.01) { work_off } }
+    with_interval(3600) { with_heartbeats { work_off } }
     assert_empty(Spy.reports.filter_map { _1[:progress] })
   end
 
@@ -89,7 +83,6 @@ class MeterTest < QueenTest
   private
 
   def progress_of(id) = Queen.get_job("default", id).fetch("progress")
-  def without_heartbeats(&block) = with_setting(Spy, :heartbeat_ms, 3_600_000) { with_heartbeat(3600, &block) }
   def with_interval(seconds, &) = with_setting(Queen::Worker::Meter, :interval, seconds, &)
 
   # Returns the second job, and a time at which the first still ran.
@@ -103,7 +96,7 @@ class MeterTest < QueenTest
       sleep 0.05 until Spy.reports.count { _1[:id] == id } >= 3
       seen << Note.connection.select_value("SELECT clock_timestamp()")
     end
-    with_interval(0) { with_heartbeat(0.05) { work_off(concurrency: 1, batch_size: 2) } }
+    with_interval(0) { with_heartbeats { work_off(concurrency: 1, batch_size: 2) } }
     [Queen.get_job("default", id).tap { assert_equal "completed", _1["state"] }, next_seen]
   end
 end

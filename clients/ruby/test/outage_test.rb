@@ -63,7 +63,7 @@ class OutageTest < QueenTest
     sessions = Array.new(2) { Queen::Worker::Session.new }
     sessions.first.define_singleton_method(:value) do |statement, *values, **options|
       result = super(statement, *values, **options)
-      next result if @broke || statement.exclude?("worker_take")
+      next result if @broke || result.to_s.exclude?("NoteJob")
 
       @broke = true
       close

@@ -22,30 +22,54 @@ class StatementsTest < QueenTest
     @session.close
   end
 
-  [1, 5].each do |concurrency|
-    test "with #{concurrency} threads, each job of a trickle costs the worker one statement, and a stop ends that" do
-      with_trickle(concurrency:) { await_one_statement_each }
-      assert_no_match(/lost|failed/, @log.string)
+  test "the outcomes of a backlog ride on the calls that take the next jobs" do
+    20.times { ScriptJob.perform_later(false) }
+    with_spied_worker { eventually { jobs.empty? } }
+    assert_equal 20, all_seen.size
+    assert_equal 20, reports.count { _1["outcome"] == "complete" && _1.key?("ran_us") }
+    assert_empty(@calls.select { |function, values| function == "worker_report" && values.second })
+  end
+
+  test "QUEEN_PACE is passed to the server" do
+    ENV["QUEEN_PACE"] = "0"
+    with_spied_worker { run_job }
+    assert_includes waits.last.last, '"pace_ms":0'
+  ensure
+    ENV.delete("QUEEN_PACE")
+  end
+
+  test "a long job holds up no other, and is not kept from its heartbeats" do
+    with_heartbeats do
+      with_trickle do
+        ScriptJob.perform_later(true)
+        next_seen
+        NoteJob.perform_later("beside")
+        before = eventually { notes.any? && jobs.one? && jobs.first["visible_until"] }
+        eventually { jobs.first["visible_until"] > before }
+        @gate.close
+      end
     end
   end
 
-  test "a consumer of batches that has nothing to do adds no statements" do
-    ScriptConsumer.consumes("orders", group: "billing", batch_size: 100)
-    with_trickle(%w[default orders]) { await_one_statement_each }
-  ensure
-    ScriptConsumer.consumes("orders", group: "billing")
+  test "a prefetched job on its last attempt promises not to start, and asks before it does" do
+    id = [true, false].map { ScriptJob.set(max_attempts: 1).perform_later(_1) }.last.provider_job_id
+    with_spied_worker(concurrency: 1, batch_size: 2) do
+      eventually { reports.any? { _1["id"] == id } }
+      @gate.close
+      eventually { jobs.empty? }
+    end
+    assert_equal [[false, nil], [nil, "now"]],
+                 reports.select { _1["id"] == id }.map { _1.values_at("started", "start") }.uniq.first(2)
   end
 
-  test "a long job that a wait has taken holds up no other, and is not kept from its heartbeats" do
-    with_trickle do
-      Queen::Worker::Taker.head_start = 0.001
-      Queen::Worker::Lease.longest_heartbeat = 0.05
-      ScriptJob.perform_later(true)
-      next_seen
-      NoteJob.perform_later("beside")
-      before = eventually { notes.any? && jobs.one? && jobs.first["visible_until"] }
-      eventually { jobs.first["visible_until"] > before }
-      @gate.close
+  test "a quiet worker that holds nothing rests between its calls" do
+    with_setting(Queen::Worker::Loop, :idle_rest, 3600) do
+      with_spied_worker do
+        run_job
+        @worker.quiet
+        eventually { waits.any? { |values| values.last.include?("stopping") && values[4] == "[]" } }
+        assert_no_changes(-> { waits.size }) { 20.times { jobs } }
+      end
     end
   end
 
@@ -73,7 +97,7 @@ class StatementsTest < QueenTest
     with_spied_worker(pooled: true) do
       next_seen
       @calls.clear
-      eventually { @calls.include?("worker_wait") }
+      eventually { waits.any? }
       @gate.close
     end
   end
@@ -134,14 +158,9 @@ class StatementsTest < QueenTest
     eventually { jobs.empty? }
   end
 
-  # A late call of the waiter's, from the worker's start, may spoil a round.
-  def await_one_statement_each
-    eventually do
-      @calls.clear
-      5.times { run_job }
-      @calls == ["worker_wait"] * 5
-    end
-  end
+  # The arguments of each call of queen.worker_wait.
+  def waits = @calls.filter_map { |function, values| values if function == "worker_wait" }
+  def reports = waits.flat_map { |values| JSON.parse(values[4] || "[]") }
 
   # Yields when the worker waits with the outcome of a job.
   def with_trickle(queues = ["default"], **options)
@@ -154,19 +173,12 @@ class StatementsTest < QueenTest
     end
   end
 
-  # However slow the machine is, no timer causes a statement.
   def with_spied_worker(queues = ["default"], pooled: false, **options)
     sessions = Array.new(2) { spy_on(Queen::Worker::Session.new) }.each { as_pooled(_1) if pooled }
-    with_heartbeat(3600) do
-      with_setting(Queen::Worker::Taker, :linger, 3600) do
-        with_setting(Queen::Worker::Taker, :head_start, 3600) do
-          Queen::Worker::Session.stub(:new, -> { sessions.shift }) do
-            start_worker(queues, stop_timeout: 3600, **options)
-            yield
-            stop_worker
-          end
-        end
-      end
+    Queen::Worker::Session.stub(:new, -> { sessions.shift }) do
+      start_worker(queues, stop_timeout: 3600, **options)
+      yield
+      stop_worker
     end
   end
 
@@ -174,9 +186,9 @@ class StatementsTest < QueenTest
   def spy_on(session)
     calls = @calls
     fatal = @fatal
-    session.define_singleton_method(:value) do |statement, *values, **options, &sent|
-      calls << statement[/worker_\w+/]
-      answer = super(statement, *values, **options, &sent)
+    session.define_singleton_method(:value) do |statement, *values, **options|
+      calls << [statement[/worker_\w+/], values]
+      answer = super(statement, *values, **options)
       next answer unless fatal.reject! { |text| answer.include?(text) }
 
       close

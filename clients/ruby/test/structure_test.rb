@@ -12,7 +12,7 @@ class StructureTest < ActiveSupport::TestCase
       Ripper.tokenize(File.read(file, encoding: "UTF-8")) & files.keys.excluding("Worker")
     end
     groups = TSort.strongly_connected_components(uses.method(:each_key), ->(name, &each) { uses[name].each(&each) })
-    assert_includes uses["Loop"], "Protocol"
+    assert_includes uses["Server"], "Protocol"
     assert_empty groups.select(&:many?)
   end
 end

@@ -109,9 +109,22 @@ class QueenTest < ActiveSupport::TestCase
     join_worker
   end
 
-  # Long leases keep a slow machine from losing them, and this keeps the test from waiting five seconds.
-  def with_heartbeat(seconds, &)
-    with_setting(Queen::Worker::Lease, :longest_heartbeat, seconds, &)
+  # Makes heartbeats frequent in the queues that exist. The leases stay long, so that a slow machine loses none.
+  def with_heartbeats
+    eventually { watched? }
+    sql("SELECT queue, kind FROM queen.describe_queues()").each do |queue, kind|
+      configure(queue, kind, (kind == "log" ? :lease_time : :visibility_timeout) => 1, worker_timeout: "1 hour")
+    end
+    yield
+  end
+
+  # Whether the database's keeper runs, without which worker_timeout does not count.
+  def watched?
+    Queen.enqueue("probe", 0)
+    taken = JSON.parse(value("SELECT queen.worker_take(?, '{probe}')::text", SecureRandom.uuid))
+    taken["deliveries"].any? { _1["lease_ms"] > 30_000 }
+  ensure
+    sql("SELECT queen.drop_queue('probe')")
   end
 
   def with_setting(owner, name, value)

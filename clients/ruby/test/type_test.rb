@@ -49,10 +49,8 @@ class TypeTest < QueenTest
     configure("default", retry_delay: "1 hour")
     errors = %w[ArgumentError IOError KeyError RangeError RuntimeError TypeError ZeroDivisionError]
     errors.each { |error| HandlingJob.set(headers: { queen_type: error }).perform_later(error) }
-    Queen.enqueue("default", { job_class: "AbsentJob" }, type: "AbsentJob")
     work_off
-    assert_equal [["AbsentJob", 0, 1, "NameError: uninitialized constant AbsentJob"],
-                  *errors.map { |error| [error, 0, 1, "#{error}: no luck"] }],
+    assert_equal errors.map { |error| [error, 0, 1, "#{error}: no luck"] },
                  sql("SELECT type, completed, failed, last_error FROM queen.stat_job_types('default')").sort
     assert_equal "KeyError", jobs("slow").first["headers"]["queen_type"]
   end

@@ -45,7 +45,7 @@ class WorkerTest < QueenTest
   test "heartbeats extend running and prefetched jobs, which a stop gives back unused" do
     configure("gates", visibility_timeout: "1 hour")
     3.times { GateJob.perform_later }
-    with_heartbeat(0.05) do
+    with_heartbeats do
       start_worker(["gates"], concurrency: 1, batch_size: 3, stop_timeout: 0)
       first = eventually { deadlines("gates").then { |times| times if times.size == 3 } }
       eventually { notes.any? && deadlines("gates").count { |time| time > first.max } == 3 }
@@ -85,7 +85,7 @@ class WorkerTest < QueenTest
     end
     configure("default", visibility_timeout: "1 hour", keep_finished: "1 day")
     id = ScriptJob.perform_later.provider_job_id
-    with_heartbeat(0.05) do
+    with_heartbeats do
       start_worker
       next_seen
       assert_equal "cancelling", Queen.cancel_job("default", id)
@@ -133,7 +133,7 @@ class WorkerTest < QueenTest
       end
     end
     [true, false].each { |completing| ScriptJob.perform_later(completing) }
-    with_heartbeat(0.05) do
+    with_heartbeats do
       start_worker
       2.times { next_seen }
       2.times do
@@ -168,7 +168,7 @@ class WorkerTest < QueenTest
     configure("gates", visibility_timeout: "1 hour")
     GateJob.perform_later
     start_worker(["gates"])
-    eventually { notes.any? && waiting? && value("SELECT count(*) FROM #{sessions}") == 2 }
+    eventually { notes.any? && waiting? }
     sql("SELECT pg_terminate_backend(pid) FROM #{sessions}")
     Note.create!(text: "open")
     eventually { jobs("gates").empty? && waiting? }
@@ -176,13 +176,13 @@ class WorkerTest < QueenTest
     eventually { notes == %w[begun open ended next] }
   end
 
-  test "nothing is prefetched beside a last attempt" do
-    configure("default", max_delivery_attempts: 1)
-    seen = @seen
-    script { seen << Queen::Database.query("SELECT 1 FROM queen.list_jobs('default', 'running')").size }
-    5.times { ScriptJob.perform_later }
-    work_off(concurrency: 1, batch_size: 5)
-    assert_equal [1] * 5, all_seen
+  test "a QUEEN_PACE that is no number from 0 to 1000 stops the worker at its start" do
+    ["fast", "-1", "1001", "2.5", "\xFF"].each do |pace|
+      ENV["QUEEN_PACE"] = pace
+      assert_match "QUEEN_PACE must be", assert_raises(Queen::SetupError) { work_off }.message
+    end
+  ensure
+    ENV.delete("QUEEN_PACE")
   end
 
   test "the application's isolation level does not disturb the worker" do

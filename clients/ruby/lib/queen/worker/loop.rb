@@ -17,6 +17,9 @@ module Queen
       # Seconds without a round after which the loop counts as stuck. That is more than the deadlines of a round allow.
       STUCK_AFTER = 300
 
+      # Seconds between the calls of a stopping worker that has nothing to report. The server answers those at once.
+      class_attribute :idle_rest, default: 5
+
       attr_reader :slots
 
       def initialize(settings, sources, server, waker)
@@ -110,8 +113,7 @@ module Queen
         return @stopped = true if request[:state] == "stopped"
         return end_burst if result["drained"]
 
-        # The server neither sleeps nor asks for a rest if a stopping worker has nothing to report.
-        rest(@stopping && reports.empty? ? BUSY_WAIT : result.fetch("again_ms") / 1000.0)
+        rest(request[:state] == "stopping" && reports.empty? ? idle_rest : result.fetch("again_ms") / 1000.0)
       rescue SetupError, *Session::ERRORS => e
         failed(e, reports)
       end
