@@ -22,6 +22,11 @@ class QueenHelpersTest < ActiveSupport::TestCase
     refute_queen_enqueued NoteJob
   end
 
+  test "a job of an unknown class raises" do
+    Queen.enqueue("default", { job_class: "AbsentJob" })
+    assert_match "AbsentJob", assert_raises(Queen::UnknownJobClass) { perform_queen_jobs }.message
+  end
+
   test "retries run as in a worker, and the last error is raised" do
     ScriptJob.script = -> { Note.create! && raise(ScriptJob::Flaky) }
     ScriptJob.perform_later

@@ -62,17 +62,6 @@ class StatementsTest < QueenTest
                  reports.select { _1["id"] == id }.map { _1.values_at("started", "start") }.uniq.first(2)
   end
 
-  test "a quiet worker that holds nothing rests between its calls" do
-    with_setting(Queen::Worker::Loop, :idle_rest, 3600) do
-      with_spied_worker do
-        run_job
-        @worker.quiet
-        eventually { waits.any? { |values| values.last.include?("stopping") && values[4] == "[]" } }
-        assert_no_changes(-> { waits.size }) { 20.times { jobs } }
-      end
-    end
-  end
-
   test "a wait whose answer is lost costs no attempt, and its repeated report causes no warning" do
     with_trickle do
       @fatal << "ScriptJob"

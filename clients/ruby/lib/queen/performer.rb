@@ -81,8 +81,8 @@ module Queen
         delivery.executions = data["executions"].to_i
         delivery.idempotency_key = data.dig("queen", "idempotency_key") || delivery.idempotency_key
         { "job_id" => delivery.idempotency_key, "queue_name" => delivery.queue, "arguments" => [], "executions" => 0,
-          "exception_executions" => {}, "enqueued_at" => Time.now.utc.iso8601(9) }
-          .merge(data, "provider_job_id" => delivery.message_id)
+          "exception_executions" => {}, "enqueued_at" => data.fetch("enqueued_at") { Time.now.utc.iso8601(9) } }
+          .update(data, "provider_job_id" => delivery.message_id)
       end
 
       # A retry that has lost the server's count was a dead letter, so Active Job's counts start again too.

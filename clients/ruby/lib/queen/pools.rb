@@ -22,7 +22,7 @@ module Queen
     class << self
       # The writer's pool in the default shard, whichever role or shard the caller is connected to: a replica takes no
       # jobs, and no worker would look for them in another shard.
-      def home(owner = Queen.config.connection_class.to_s.constantize)
+      def home(owner = connection_class)
         role = (ActiveRecord.respond_to?(:writing_role) ? ActiveRecord : ActiveRecord::Base).writing_role
         found = owner.default_connection_handler
                      .retrieve_connection_pool(owner.connection_specification_name, role:, shard: owner.default_shard)
@@ -31,8 +31,9 @@ module Queen
 
       # Before Rails 7.1, each role may have a handler of its own.
       def all
-        handlers = [ActiveRecord::Base.default_connection_handler, ActiveRecord::Base.connection_handler].uniq
-        handlers.flat_map { |handler| (handler.try(:each_connection_pool) || handler.all_connection_pools).to_a }.uniq
+        default = ActiveRecord::Base.default_connection_handler
+        current = ActiveRecord::Base.connection_handler
+        current.equal?(default) ? pools_of(default).uniq : pools_of(default) | pools_of(current)
       end
 
       # The connections on which the application has a transaction open.
@@ -77,6 +78,14 @@ module Queen
       end
 
       private
+
+      # A name is slow to look up, and must be looked up each time since the code may reload.
+      def connection_class
+        name = Queen.config[:connection_class].to_s
+        name == "ActiveRecord::Base" ? ActiveRecord::Base : name.constantize
+      end
+
+      def pools_of(handler) = (handler.try(:each_connection_pool) || handler.all_connection_pools).to_a
 
       def examine(connection, function)
         return :foreign unless connection.respond_to?(:postgresql_version)

@@ -17,9 +17,6 @@ module Queen
       # Seconds without a round after which the loop counts as stuck. That is more than the deadlines of a round allow.
       STUCK_AFTER = 300
 
-      # Seconds between the calls of a stopping worker that has nothing to report. The server answers those at once.
-      class_attribute :idle_rest, default: 5
-
       attr_reader :slots
 
       def initialize(settings, sources, server, waker)
@@ -111,9 +108,8 @@ module Queen
         result = @server.wait(reports.values, **request)
         @lock.synchronize { absorb(reports, result, asked_at) }
         return @stopped = true if request[:state] == "stopped"
-        return end_burst if result["drained"]
 
-        rest(request[:state] == "stopping" && reports.empty? ? idle_rest : result.fetch("again_ms") / 1000.0)
+        result["drained"] ? end_burst : rest(result.fetch("again_ms") / 1000.0)
       rescue SetupError, *Session::ERRORS => e
         failed(e, reports)
       end
