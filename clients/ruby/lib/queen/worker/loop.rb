@@ -12,8 +12,9 @@ module Queen
       # Seconds for which a call may sleep, if the worker holds nothing and otherwise.
       IDLE_WAIT = 30
       BUSY_WAIT = 5
-      # Seconds for which a free slot waits for others, so that they share a call.
-      MOMENT = 0.001
+      # Seconds for which a free slot waits for others, so that they share a call. Even empty jobs take a third of a
+      # millisecond each in Rails, and one after the other.
+      MOMENT = 0.002
       # Seconds without a round after which the loop counts as stuck. That is more than the deadlines of a round allow.
       STUCK_AFTER = 300
 
@@ -120,7 +121,7 @@ module Queen
         reports = @held.to_h { |lease| [lease, lease.report] }.compact
         request = { seconds: timeout, slots: @prefetched.spare_slots, ahead: @prefetched.room, take: @take += 1,
                     seen: @seen, state:, burst: @burst && @held.all?(&:finished?) }
-        @more = request[:slots].zero?
+        @more = request[:slots].zero? && request[:ahead].zero?
         @freed = false
         @calling = true
         @waker.wake_at(@due_at = [@server.due_at, *@held.map(&:news_at)].min)

@@ -27,9 +27,9 @@ module Queen
         @alone = alone
         @bundles.delete_if { |bundle| bundle.delete_if(&:gone?).empty? }
         taken.each { |lease| @slots.rival(lease)&.lost }
-        shared, single = taken.partition { |lease| lease.log? && @sources.batches[lease.source] && !@slots.rival(lease) }
-        single.each { |lease| @bundles << [lease] }
-        shared.group_by(&:source).each { |source, leases| @bundles.merge(split(leases, @sources.batches[source])) }
+        taken.group_by { |lease| batch_source(lease) }.each do |source, leases|
+          @bundles.merge(source ? split(leases, @sources.batches[source]) : leases.map { |lease| [lease] })
+        end
       end
 
       # The bundles for the free slots. One waits while an earlier delivery of its job or partition is running.
@@ -67,6 +67,11 @@ module Queen
       end
 
       private
+
+      # Nil if the lease needs a slot for itself, as does a partition that must wait for an earlier handler.
+      def batch_source(lease)
+        lease.source if lease.log? && @sources.batches.key?(lease.source) && !@slots.rival(lease)
+      end
 
       # Into as many bundles as the server has counted slots.
       def split(leases, limits)

@@ -44,7 +44,7 @@ module Queen
         bundle.each { |lease| @running.delete(lease.subject) if @running[lease.subject].equal?(lease) }
       end
 
-      # The running lease of the same job or partition. A consumer that has completed its own has let the partition go on.
+      # The running lease of the same job or partition. A consumer's complete! lets its partition go on.
       def rival(lease)
         other = @running[lease.subject]
         other unless other.nil? || other.finished? || (other.log? && other.completing?)
