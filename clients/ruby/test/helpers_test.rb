@@ -24,7 +24,9 @@ class QueenHelpersTest < ActiveSupport::TestCase
 
   test "a job of an unknown class raises" do
     Queen.enqueue("default", { job_class: "AbsentJob" })
-    assert_match "AbsentJob", assert_raises(Queen::UnknownJobClass) { perform_queen_jobs }.message
+    assert_output("", /AbsentJob/) do
+      assert_match "AbsentJob", assert_raises(Queen::UnknownJobClass) { perform_queen_jobs }.message
+    end
   end
 
   test "retries run as in a worker, and the last error is raised" do

@@ -17,6 +17,7 @@ module Queen
 
       # Before version 1.6, pg gives up at a silent host instead of trying the next one in the list.
       def connect(seconds)
+        @tried = true
         hosts_left = host_count
         begin
           Timeout.timeout(seconds, nil, "timeout expired while connecting") { new_adapter.raw_connection }
@@ -30,6 +31,8 @@ module Queen
 
       # Its connections, including one that Active Record is still setting up and gives no access to. This is slow.
       def connections
+        return [] unless @tried
+
         ObjectSpace.each_object(PG::Connection).select { |each| !each.finished? && each.conninfo_hash >= @mark }
       end
 

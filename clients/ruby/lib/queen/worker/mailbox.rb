@@ -2,26 +2,26 @@
 
 module Queen
   class Worker
-    # Events from other threads. Thread::Queue has no timeout before Ruby 3.2.
+    # Lets other threads end a thread's sleep. Thread::Queue has no timeout before Ruby 3.2.
     class Mailbox
       def initialize
-        @events = []
+        @news = false
         @mutex = Mutex.new
         @posted = ConditionVariable.new
       end
 
-      def post(*event)
+      def post
         @mutex.synchronize do
-          @events << event
+          @news = true
           @posted.signal
         end
       end
 
-      # Returns all events, after waiting up to the timeout for the first. nil waits for ever.
+      # Waits up to the timeout, unless something was posted since the last time. nil waits for ever.
       def collect(timeout)
         @mutex.synchronize do
-          @posted.wait(@mutex, timeout) if @events.empty? && !timeout&.zero?
-          @events.slice!(0..)
+          @posted.wait(@mutex, timeout) unless @news
+          @news = false
         end
       end
     end
