@@ -15,6 +15,7 @@ class EnqueueTest < QueenTest
   end
 
   test "nil never means all" do
+    skip "the signatures refuse these first" if ENV.key?("RBS_TEST_TARGET")
     id = NoteJob.perform_later("kept").provider_job_id
     assert_raises(ArgumentError) { Queen.cancel_job("default", nil) }
     assert_raises(Queen::EncodeError) { Queen.cancel_job(nil, id) }
