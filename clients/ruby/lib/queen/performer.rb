@@ -4,6 +4,8 @@ module Queen
   # Runs the application's code for a delivery.
   module Performer
     NO_JOB = 'the message is no Active Job: it must be JSON such as {"job_class": "MyJob", "arguments": []}'
+    # Seconds for which a job of an unknown class is postponed.
+    UNKNOWN_DELAY = 10
 
     class << self
       def perform(delivery)
@@ -79,8 +81,8 @@ module Queen
         delivery.executions = data["executions"].to_i
         delivery.idempotency_key = data.dig("queen", "idempotency_key") || delivery.idempotency_key
         { "job_id" => delivery.idempotency_key, "queue_name" => delivery.queue, "arguments" => [], "executions" => 0,
-          "exception_executions" => {}, "enqueued_at" => Time.now.utc.iso8601(9) }
-          .merge(data, "provider_job_id" => delivery.message_id)
+          "exception_executions" => {}, "enqueued_at" => data.fetch("enqueued_at") { Time.now.utc.iso8601(9) } }
+          .update(data, "provider_job_id" => delivery.message_id)
       end
 
       # A retry that has lost the server's count was a dead letter, so Active Job's counts start again too.
@@ -88,10 +90,15 @@ module Queen
         data.dig("queen", "counted") && !delivery.headers.key?(Successors::COUNT)
       end
 
-      # An unknown name raises NameError and is retried: the next deployment may know it.
       def check_class(name)
-        found = name.constantize
+        found = name.safe_constantize or postpone_unknown(name)
         raise Fail, "#{name} is no Active Job class" unless found.is_a?(Class) && found < ActiveJob::Base
+      end
+
+      def postpone_unknown(name)
+        reason = "this worker does not know the job class #{name.truncate(200)}"
+        Notice.once "#{reason}, so it postpones such jobs"
+        raise UnknownJobClass.new(reason, delay: UNKNOWN_DELAY)
       end
     end
   end
