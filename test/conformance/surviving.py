@@ -136,7 +136,7 @@ def killed(t: Trial) -> None:
         t.wait_for("a full worker waits, too", t.waits)
         if t.is_pooled:
             t.wait_for("the pooler has a session that will outlast it",
-                       lambda: len(t.sql(f"SELECT FROM {SESSIONS}")) > 1)
+                       lambda: len(t.sql(f"SELECT 1 FROM {SESSIONS}")) > 1)
         if is_cut(t, names):
             raise Failure(f"a living worker's leases last for worker_timeout\n    {t.leased()}")
         os.kill(t.workers[0].pid, signal.SIGKILL)
