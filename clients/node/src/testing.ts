@@ -20,7 +20,7 @@ import { sql } from './sql/statement';
 import type { Open } from './sql/transactions';
 import type { ClusterNode, JobInfo, QueenOptions } from './types';
 import { declarationOf, errorOf } from './worker/declaration';
-import { JobHold } from './worker/hold';
+import { JobLease } from './worker/lease';
 import { WorkerCalls, type TakenJob } from './worker/protocol';
 import { JobRun } from './worker/run';
 import type { Worker } from './worker/worker';
@@ -156,35 +156,35 @@ export async function runJobs<Queues>(
   }
 
   const context = { middleware, log, isStopping: false, scope: new AsyncResource('QueenWorker') };
-  const reports = new Map<JobHold, JobReport>();
+  const reports = new Map<JobLease, JobReport>();
   // A job that will run again stays delivered until the end, or one without a delay would run forever.
-  const unfinished: JobHold[] = [];
+  const unfinished: JobLease[] = [];
   let thrown: { error: unknown } | undefined;
   for (let before = -1; before < reports.size && !thrown;) {
     before = reports.size;
     for (const source of sources) {
-      const { deliveries = [], problems } = await calls.take(source, { slots: source.batchSize ?? 1 });
+      const { deliveries = [], problems } = await calls.take(source, source.batchSize ?? 1);
       if (problems?.[0]) throw errorOf(problems[0]);
-      const holds = deliveries.map((job) => new JobHold(source, job as TakenJob, execute));
+      const leases = deliveries.map((job) => new JobLease(source, job as TakenJob, execute));
       // The handler may change its messages.
-      const messages = holds.map(({ taken: { message = null, payload } }) => (
+      const messages = leases.map(({ taken: { message = null, payload } }) => (
         decode(parse(stringify(message) as string), payload)));
-      await new JobRun(context, source, holds).start();
-      for (const [i, hold] of holds.entries()) {
-        reports.set(hold, await reportOf(hold, messages[i]));
-        failures.note(hold);
+      await new JobRun(context, source, leases).start();
+      for (const [i, lease] of leases.entries()) {
+        reports.set(lease, await reportOf(lease, messages[i]));
+        failures.note(lease);
       }
-      thrown = throwErrors ? holds.find(hasThrownError)?.thrown : undefined;
-      await record(calls, holds.filter((hold) => !hold.isLost && !isUnfinished(hold)), reports)
+      thrown = throwErrors ? leases.find(hasThrownError)?.thrown : undefined;
+      await record(calls, leases.filter((lease) => !lease.isLost && !isUnfinished(lease)), reports)
         .catch((error: unknown) => { thrown ??= { error }; });
-      unfinished.push(...holds.filter(isUnfinished));
+      unfinished.push(...leases.filter(isUnfinished));
       if (thrown) break;
     }
   }
   try {
     // A declaration may lock its queue until the test ends, so it is made only where it decides on a retry.
     const failing = sources.filter(
-      (source) => unfinished.some((hold) => hold.source === source && hold.verdict.outcome === 'retry'));
+      (source) => unfinished.some((lease) => lease.source === source && lease.verdict.outcome === 'retry'));
     if (failing.length) await calls.declare(declarationOf(failing), {});
     await record(calls, unfinished, reports);
   } catch (error) {
@@ -196,22 +196,22 @@ export async function runJobs<Queues>(
 }
 
 /** The death of a job is recorded at once if others may go on after it. */
-function isUnfinished(hold: JobHold): boolean {
-  const { verdict: { outcome }, taken } = hold;
+function isUnfinished(lease: JobLease): boolean {
+  const { verdict: { outcome }, taken } = lease;
   const dies = outcome === 'fail' || (outcome === 'retry' && taken.is_last);
-  return outcome !== 'complete' && !hold.isWaiting && !(dies && taken.is_needed);
+  return outcome !== 'complete' && !lease.isWaiting && !(dies && taken.is_needed);
 }
 
-function hasThrownError({ thrown, verdict: { outcome } }: JobHold): boolean {
+function hasThrownError({ thrown, verdict: { outcome } }: JobLease): boolean {
   return thrown !== undefined && outcome !== 'postpone' && !(thrown.error instanceof Retry);
 }
 
 /** Reports the outcomes, and corrects the reports where the server decides otherwise than the handler. */
-async function record(calls: WorkerCalls, holds: JobHold[], reports: Map<JobHold, JobReport>): Promise<void> {
-  if (holds.length === 0) return;
-  const { answers } = await calls.report(holds.map((hold) => hold.outcome()));
+async function record(calls: WorkerCalls, leases: JobLease[], reports: Map<JobLease, JobReport>): Promise<void> {
+  if (leases.length === 0) return;
+  const { answers } = await calls.report(leases.map((lease) => lease.outcome()));
   answers.forEach(({ status, error }, i) => {
-    const report = reports.get(holds[i] as JobHold) as JobReport;
+    const report = reports.get(leases[i] as JobLease) as JobReport;
     if (status === 'dead' || status === 'retrying') report.outcome = status === 'dead' ? 'dead' : 'failed';
     if (error !== undefined) report.error = error;
   });
@@ -246,7 +246,7 @@ const OUTCOMES = {
   complete: 'completed', retry: 'failed', fail: 'dead', postpone: 'postponed', requeue: 'failed', interrupt: 'failed',
 } as const;
 
-async function reportOf({ source, taken, verdict, isWaiting }: JobHold, stored: unknown): Promise<JobReport> {
+async function reportOf({ source, taken, verdict, isWaiting }: JobLease, stored: unknown): Promise<JobReport> {
   const { outcome, result, error } = verdict;
   return {
     queue: source.queue,

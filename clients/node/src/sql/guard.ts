@@ -56,11 +56,11 @@ export function guardKysely(database: object): void {
 /** Returns what restores the methods. */
 export function replace(target: object, methods: Record<string, unknown>): () => void {
   const names = Object.keys(methods).filter((name) => has(target, name));
-  const own = Object.getOwnPropertyDescriptors(target);
+  const own = new Map(names.map((name) => [name, Object.getOwnPropertyDescriptor(target, name)]));
   for (const name of names) Reflect.set(target, name, methods[name]);
   return () => {
-    for (const name of names) {
-      if (own[name]) Reflect.defineProperty(target, name, own[name]);
+    for (const [name, descriptor] of own) {
+      if (descriptor) Reflect.defineProperty(target, name, descriptor);
       else Reflect.deleteProperty(target, name);
     }
   };

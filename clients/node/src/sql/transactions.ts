@@ -8,10 +8,16 @@ import { guard, guardKysely, replace } from './guard';
 /** Runs `work` in a new transaction, which commits unless it throws. */
 export type Open = (work: (transaction: Database) => Promise<void>) => PromiseLike<unknown>;
 
+/** A pool of node-postgres stands for itself, since its transactions can do with fewer round trips. */
+export type Opener = Open | Pool;
+
 type Work = (transaction: Database) => unknown;
+type Recorder = (transaction: Database, value: unknown) => Promise<void>;
 
 /** Takes a client of node-postgres through a transaction, and releases it. */
-export async function onClient<T>(client: PoolClient, begin: string, work: () => Promise<T>): Promise<T> {
+export async function onClient<T>(
+  client: PoolClient, begin: string, work: () => Promise<T>, commit = () => client.query('COMMIT'),
+): Promise<T> {
   let isBroken = false;
   // A pool does not listen to a client that it has handed out, so a broken connection would end the process.
   client.on('error', ignore);
@@ -19,7 +25,7 @@ export async function onClient<T>(client: PoolClient, begin: string, work: () =>
     await client.query(begin);
     const result = await work();
     // Otherwise a handler that has caught an error would return, and its job would be completed without the work.
-    if ((await client.query('COMMIT')).command === 'COMMIT') return result;
+    if ([await commit()].flat().at(-1)?.command === 'COMMIT') return result;
     throw new QueenError('the transaction has rolled back, because one of its statements has failed', '25P02');
   } catch (error) {
     await client.query('ROLLBACK').catch(() => { isBroken = true; });
@@ -72,7 +78,7 @@ function drizzleOpener(db: Drizzle): Open | undefined {
 type Orm = Record<'$transaction' | 'begin' | 'transaction', Open>;
 
 /** `option` names it in the error. */
-export function openerOf(using: unknown, option: string): Open {
+export function openerOf(using: unknown, option: string): Opener {
   const driver = driverOf(using);
   const orm = using as Orm & Drizzle;
   guard(using);
@@ -87,10 +93,7 @@ export function openerOf(using: unknown, option: string): Open {
     if (has(using, 'transaction')) return drizzleOpener(orm.$primary ?? orm) ?? ((work) => orm.transaction(work));
     if (has(using, 'begin') && has(using, 'unsafe')) return (work) => orm.begin(work);
     if (typeof using === 'function' && !driver) return using as Open;
-    if (driver?.kind === 'pool' && has(using, 'connect')) return async (work) => {
-      const client = await (using as Pool).connect();
-      await onClient(client, 'BEGIN', () => work(client));
-    };
+    if (driver?.kind === 'pool' && has(using, 'connect')) return using as Pool;
   }
   throw new TypeError(
     `${option} needs a pool or an ORM that can open a transaction, not a client or a transaction; it got ${
@@ -100,59 +103,88 @@ export function openerOf(using: unknown, option: string): Open {
 const ENDED = 'the code must not end the transaction that pg-queen has opened for it';
 /** A COMMIT runs the query of such a cursor. This one fails, so nothing can commit until it is closed. */
 const GUARD = `DECLARE pg_queen_guard CURSOR WITH HOLD FOR SELECT current_setting('${ENDED}')`;
+const CLOSE = 'CLOSE pg_queen_guard';
+const SAVEPOINT = 'SAVEPOINT pg_queen';
 const CONTROL = /^\s*(?:BEGIN|START|COMMIT|END|(ROLLBACK|ABORT))(?:\s+(?:TRANSACTION|WORK))?[\s;]*$/i;
 
+const isClient = (transaction: object) => 'connectionParameters' in transaction;
+
 /** Makes the usual ways to commit harmless. With node-postgres, the code's own transaction becomes a savepoint. */
-async function disarm(transaction: object): Promise<() => void> {
-  if (!('connectionParameters' in transaction)) return replace(transaction, { commit: () => Promise.resolve() });
+function disarm(transaction: object): () => void {
+  if (!isClient(transaction)) return replace(transaction, { commit: () => Promise.resolve() });
   const client = transaction as unknown as ClientBase;
   const query = client.query.bind(client) as (...given: unknown[]) => unknown;
-  await query('SAVEPOINT pg_queen');
   return replace(client, {
     release: ignore,
     query(statement: string | { text?: string } | undefined, ...rest: unknown[]) {
       const control = CONTROL.exec((typeof statement === 'string' ? statement : statement?.text) ?? '');
       if (!control) return query(statement, ...rest);
-      return query(control[1] ? 'ROLLBACK TO pg_queen' : 'RELEASE pg_queen; SAVEPOINT pg_queen', ...rest);
+      return query(control[1] ? 'ROLLBACK TO pg_queen' : `RELEASE pg_queen; ${SAVEPOINT}`, ...rest);
     },
   });
 }
 
-async function guarded(transaction: Database, work: Work): Promise<unknown> {
-  const driver = driverOf(transaction);
-  if (!driver) throw new TypeError(`expected a transaction, not ${kindOf(transaction)}`);
-  guard(transaction);
-  const run = async (text: string) => {
-    try {
-      await driver.executeSql(text, []);
-    } catch (error) {
-      throw translate(error, 'consumer');
-    }
-  };
-  await run(GUARD);
-  const restore = await disarm(transaction);
+const misplaced = (cause: unknown) => (
+  new Misplaced(`${ENDED}; remove its COMMIT or ROLLBACK, and return or throw`, { cause }));
+
+async function disarmed(transaction: Database, work: Work): Promise<unknown> {
+  const restore = disarm(transaction);
   try {
-    const value = await work(transaction);
-    await run('CLOSE pg_queen_guard').catch((error: unknown) => {
-      // TypeORM releases the runner of a broken connection, which is not the fault of the code.
-      if ((transaction as { queryRunner?: { isReleased: boolean } }).queryRunner?.isReleased) {
-        throw new QueenError('the connection of the transaction was lost', '08006');
-      }
-      throw ['34000', '25P01'].includes(codeOf(error)) ? new Error(ENDED) : error;
-    });
-    return value;
+    return await work(transaction);
   } catch (error) {
-    if (!describe(error).includes(ENDED)) throw error;
-    throw new Misplaced(`${ENDED}; remove its COMMIT or ROLLBACK, and return or throw`, { cause: error });
+    throw describe(error).includes(ENDED) ? misplaced(error) : error;
   } finally {
     restore();
   }
 }
 
+/** The guard is gone if the code has ended the transaction. */
+const isGuardGone = (error: unknown) => ['34000', '25P01'].includes(codeOf(translate(error, 'consumer')));
+
+async function runIn(transaction: Database, text: string): Promise<void> {
+  try {
+    await driverOf(transaction)?.executeSql(text, []);
+  } catch (error) {
+    throw translate(error, 'consumer');
+  }
+}
+
+async function closeGuard(transaction: Database): Promise<void> {
+  await runIn(transaction, CLOSE).catch((error: unknown) => {
+    // TypeORM releases the runner of a broken connection, which is not the fault of the code.
+    if ((transaction as { queryRunner?: { isReleased: boolean } }).queryRunner?.isReleased) {
+      throw new QueenError('the connection of the transaction was lost', '08006');
+    }
+    throw isGuardGone(error) ? misplaced(error) : error;
+  });
+}
+
+async function guarded(transaction: Database, work: Work): Promise<unknown> {
+  if (!driverOf(transaction)) throw new TypeError(`expected a transaction, not ${kindOf(transaction)}`);
+  guard(transaction);
+  await runIn(transaction, isClient(transaction) ? `${GUARD}; ${SAVEPOINT}` : GUARD);
+  const value = await disarmed(transaction, work);
+  await closeGuard(transaction);
+  return value;
+}
+
+/** The guard comes with the BEGIN, and goes with the COMMIT if the client knows that a transaction is still open. */
+async function inPool(pool: Pool, work: Work, record: Recorder): Promise<void> {
+  const client = await pool.connect();
+  let commit = `${CLOSE}; COMMIT`;
+  await onClient(client, `BEGIN; ${GUARD}; ${SAVEPOINT}`, async () => {
+    const value = await disarmed(client, work);
+    if (driverOf(client)?.mayAutocommit) {
+      await closeGuard(client);
+      commit = 'COMMIT';
+    }
+    await record(client, value);
+  }, () => client.query(commit).catch((error: unknown) => { throw isGuardGone(error) ? misplaced(error) : error; }));
+}
+
 /** Runs the application's `work` and then `record` in one transaction, so that both commit or neither does. */
-export async function atomically(
-  open: Open, work: Work, record: (transaction: Database, value: unknown) => Promise<void>,
-): Promise<void> {
+export async function atomically(open: Opener, work: Work, record: Recorder): Promise<void> {
+  if (typeof open !== 'function') return inPool(open, work, record);
   let inner: Promise<void> | undefined;
   try {
     await open((transaction) => inner = guarded(transaction, work).then((value) => record(transaction, value)));

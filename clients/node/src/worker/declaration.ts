@@ -9,7 +9,7 @@ import { cronJobOptions, headersJson, keyField } from '../sql/producer';
 import type { Codec, CronOptions } from '../types';
 import { VERSION } from '../version';
 import type { Logger } from './options';
-import type { Declared, Problem, WorkerCalls } from './protocol';
+import { namesOf, type Declared, type Problem, type WorkerCalls } from './protocol';
 import type { Rule, Settings } from './settings';
 import type { Source } from './source';
 
@@ -87,7 +87,7 @@ export class Declaration {
 
   /** For a worker that starts. Refuses a bad name or option, a missing right, the wrong kind, and a standby. */
   async sendFirst(calls: WorkerCalls): Promise<void> {
-    const { problems = [] } = await calls.wait(this.settings.sources, 0);
+    const { problems = [] } = await calls.wait(namesOf(this.settings.sources), 0);
     for (const problem of problems) {
       const method = problem.group === undefined ? 'consume' : 'work';
       if (problem.sqlstate === '42809') throw new QueenError(`${problem.error}; use worker.${method}()`, '42809');

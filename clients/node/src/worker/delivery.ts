@@ -11,7 +11,7 @@ import { checkProgress } from '../progress';
 import type { Database } from '../sql/drivers';
 import type { ClusterNode, MessageHeaders, Priority } from '../types';
 import type { Abort } from './abort';
-import type { JobHold, LeaseHold } from './hold';
+import type { JobLease, PartitionLease } from './lease';
 import type { Verdict } from './protocol';
 import { callsIn } from './source';
 import { Steps, type StepHost } from './steps';
@@ -39,15 +39,15 @@ export abstract class Delivery<T> {
   #isClosed = false;
 
   /** @internal */
-  constructor(hold: JobHold | LeaseHold, id: string, message: T, headers?: MessageHeaders | null, key?: string | null) {
+  constructor(lease: JobLease | PartitionLease, id: string, message: T, headers?: MessageHeaders | null, key?: string | null) {
     this.id = id;
-    this.queue = hold.source.queue;
+    this.queue = lease.source.queue;
     this.message = message;
     this.headers = headers ?? {};
-    this.attempt = hold.taken.attempt;
+    this.attempt = lease.taken.attempt;
     this.idempotencyKey = key ?? id;
-    this.#abort = hold.abort;
-    this.#node = hold.source.node;
+    this.#abort = lease.abort;
+    this.#node = lease.source.node;
   }
 
   /** Where it is in a cluster. All of a batch are on the same node. */
@@ -98,18 +98,18 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
   readonly key: string | null;
   /** @internal */
   declare result?: string;
-  readonly #hold: JobHold;
+  readonly #lease: JobLease;
   readonly #host: StepHost;
   #steps?: Steps;
 
   /** @internal */
-  constructor(hold: JobHold, message: T, host: StepHost) {
-    const { id, type, headers } = hold.taken;
-    super(hold, id, message, type === undefined ? headers : { queen_type: type }, hold.taken.idempotency_key);
+  constructor(lease: JobLease, message: T, host: StepHost) {
+    const { id, type, headers } = lease.taken;
+    super(lease, id, message, type === undefined ? headers : { queen_type: type }, lease.taken.idempotency_key);
     const key = this.headers.queen_key;
-    this.priority = hold.taken.priority;
+    this.priority = lease.taken.priority;
     this.key = typeof key === 'string' ? key : null;
-    this.#hold = hold;
+    this.#lease = lease;
     this.#host = host;
   }
 
@@ -118,7 +118,7 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
   }
 
   get enqueuedAt(): Date {
-    return new Date(Math.round(this.#hold.taken.enqueued_at / 1000));
+    return new Date(Math.round(this.#lease.taken.enqueued_at / 1000));
   }
 
   /** @internal Undefined unless the handler has used any. */
@@ -128,7 +128,7 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
 
   /** @internal */
   get steps(): Steps {
-    return this.#steps ??= new Steps(this.#hold, this.#host);
+    return this.#steps ??= new Steps(this.#lease, this.#host);
   }
 
   /** Runs `work` and saves what it returns, as JSON. Later deliveries skip it, and get the saved value. */
@@ -178,7 +178,7 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
   progress(done: number, total?: number | null, text?: string | null): void {
     const progress = { done, total: total ?? undefined, text: text ?? undefined };
     checkProgress(progress);
-    this.#hold.noteProgress(progress);
+    this.#lease.noteProgress(progress);
   }
 
   /** Sets the result of a job in a batch. A handler of single jobs can return it instead. */
@@ -193,8 +193,8 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
    * that commit completes it. Throws if the job is no longer this worker's, and the transaction must then roll back.
    */
   async complete(transaction: Database, result?: unknown): Promise<void> {
-    const hold = this.#hold;
-    const { source, commits } = hold;
+    const lease = this.#lease;
+    const { source, commits } = lease;
     this.#steps?.checkCompletion();
     this.isFinished = true;
     const begin = callsIn(transaction, 'complete()', source);
@@ -202,14 +202,14 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
     const results = this.result === undefined ? [] : [{ json: this.result }];
     commits.completed = true;
     const isCompleted = await sendSealed(source.codec, results, begin,
-      (calls, [sealed]) => hold.completing(() => calls.complete(commits.receipt, sealed?.json)),
+      (calls, [sealed]) => lease.completing(() => calls.complete(commits.receipt, sealed?.json)),
     ).catch((error: unknown) => {
       // Each retry would repeat the work that it has done without a transaction.
       if (error instanceof Misplaced) this.fail(error);
       if (codeOf(error) !== 'QN001') throw error;
     });
     if (isCompleted) return;
-    hold.lose(new Interruption('lost'));
+    lease.lose(new Interruption('lost'));
     throw new QueenError(`job ${this.id} was cancelled, is completed already, or its delivery has ended`, 'QN001');
   }
 
@@ -219,7 +219,7 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
       if (result !== undefined) this.setResult(result);
     } catch (error) {
       // Any other job is completed without it, as usual.
-      if (this.#hold.taken.is_needed) throw new Unsaved(messageOf(error), { cause: error });
+      if (this.#lease.taken.is_needed) throw new Unsaved(messageOf(error), { cause: error });
     }
     await this.complete(transaction);
   }
@@ -230,16 +230,16 @@ export class Message<T = unknown> extends Delivery<T> {
   readonly group: string;
   readonly partition: string;
   readonly offset: number;
-  readonly #hold: LeaseHold;
+  readonly #lease: PartitionLease;
 
   /** @internal */
-  constructor(hold: LeaseHold, index: number, message: T) {
-    const { ids, headers, idempotency_keys: keys } = hold.taken;
-    super(hold, ids[index] as string, message, headers?.[index], keys?.[index]);
-    this.group = hold.source.group as string;
-    this.partition = hold.taken.partition;
-    this.offset = hold.taken.offset + index;
-    this.#hold = hold;
+  constructor(lease: PartitionLease, index: number, message: T) {
+    const { ids, headers, idempotency_keys: keys } = lease.taken;
+    super(lease, ids[index] as string, message, headers?.[index], keys?.[index]);
+    this.group = lease.source.group as string;
+    this.partition = lease.taken.partition;
+    this.offset = lease.taken.offset + index;
+    this.#lease = lease;
   }
 
   /**
@@ -247,14 +247,14 @@ export class Message<T = unknown> extends Delivery<T> {
    * once. Throws if the lease is lost, and the transaction must then roll back.
    */
   async ack(transaction: Database): Promise<void> {
-    const hold = this.#hold;
-    const { offset, ids } = hold.taken;
-    const calls = callsIn(transaction, 'ack()', hold.source)();
+    const lease = this.#lease;
+    const { offset, ids } = lease.taken;
+    const calls = callsIn(transaction, 'ack()', lease.source)();
     this.isFinished = true;
-    hold.acknowledged = Math.max(hold.acknowledged, this.offset - offset + 1);
-    const receipt = hold.commits.acking(this.offset);
+    lease.acknowledged = Math.max(lease.acknowledged, this.offset - offset + 1);
+    const receipt = lease.commits.acking(this.offset);
     const ack = () => calls.ack(receipt, this.offset);
-    await (this.offset === offset + ids.length - 1 ? hold.completing(ack) : ack());
+    await (this.offset === offset + ids.length - 1 ? lease.completing(ack) : ack());
   }
 
   /** @internal */

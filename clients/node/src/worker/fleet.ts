@@ -9,22 +9,23 @@ import { codeOf, ignore, Outdated } from '../errors';
 import { ClusterCalls } from '../sql/cluster';
 import { ConsumerCalls } from '../sql/consumer';
 import { Declaration } from './declaration';
-import { Loop } from './loop';
+import { NodeLoop, type NodeContext } from './node-loop';
 import type { Logger } from './options';
 import { WorkerCalls } from './protocol';
-import { Runner } from './runner';
+import { Server } from './server';
 import type { Settings } from './settings';
+import { Slots } from './slots';
 
 const UPDATE_INTERVAL = 1000;
 
 /** A worker in a cluster: declares its queues through the proxy, and keeps a loop for each node of the map. */
-export class Fleet {
-  readonly loops = new Map<Member, Loop>();
-  readonly runner: Runner;
+export class Fleet implements NodeContext {
+  readonly loops = new Map<Member, NodeLoop>();
+  readonly slots: Slots;
+  readonly scope = new AsyncResource('QueenWorker');
   private isQuiet = false;
   private isStopping = false;
   private readonly worker = randomUUID();
-  private readonly scope = new AsyncResource('QueenWorker');
   private readonly map: BucketMap;
   private readonly proxy: WorkerCalls;
   private readonly declaration: Declaration;
@@ -37,7 +38,7 @@ export class Fleet {
   private readonly troubles = new Map<string, string | undefined>();
 
   constructor(private readonly settings: Settings) {
-    this.runner = new Runner(settings);
+    this.slots = new Slots(settings);
     // Each handler can have a transaction, even if all are on one node.
     this.map = new BucketMap({ max: settings.concurrency, ...settings.config }, settings.timing);
     this.proxy = new WorkerCalls(this.map.proxy.execute, { worker: this.worker, extension: 'queen_cluster' });
@@ -97,6 +98,11 @@ export class Fleet {
     for (const loop of this.loops.values()) loop.stop();
   }
 
+  onMissing(): void {
+    this.declaration.request();
+    void this.declareIfDue();
+  }
+
   /** Fails for the application's own mistakes. The trouble of a single node is left to its loop. */
   private async greetNodes(): Promise<void> {
     for (const member of this.map.members) this.nodeDeclarations.set(member, this.newDeclaration(member));
@@ -140,11 +146,7 @@ export class Fleet {
     this.isDeclaring = true;
     try {
       await this.declaration.send(this.proxy);
-      // The queues that it has created still lack their options.
-      for (const [member, loop] of this.loops) {
-        this.declarationOn(member).request();
-        loop.wake();
-      }
+      for (const loop of this.loops.values()) loop.declareAgain();
     } catch (error) {
       if (this.loops.size) this.declaration.noteFailure(error);
     } finally {
@@ -175,36 +177,21 @@ export class Fleet {
   }
 
   private attend(member: Member): void {
-    const { settings, worker, runner, scope } = this;
     const node = new HandlerNode(this.map, member);
     const log = this.logOf(member);
-    const sources = settings.sources.map((source) => ({ ...source, node }));
-    const loop = new Loop({ ...settings, log, sources }, {
-      worker, runner, scope, member,
-      declaration: this.declarationOn(member),
-      onMissing: () => {
-        this.declaration.request();
-        void this.declareIfDue();
-      },
-      onBurstEnd: () => { this.stop(); },
-    });
+    const settings = { ...this.settings, log, sources: this.settings.sources.map((source) => ({ ...source, node })) };
+    const server = new Server(settings, this.worker, this.declarationOn(member), member);
+    const loop = new NodeLoop(settings, server, member, this);
     if (this.isQuiet) loop.quiet();
     this.loops.set(member, loop);
-    this.introduce();
     // It begins when it knows the others of this map.
     this.results.push(Promise.resolve().then(async () => {
       const unrecorded = await loop.work();
       this.loops.delete(member);
-      this.introduce();
       if (this.isStopping) return unrecorded;
       log.info(`it has left the cluster${unrecorded ? `, before ${unrecorded} outcome(s) were recorded` : ''}`);
       return 0;
     }));
-  }
-
-  private introduce(): void {
-    const all = [...this.loops.values()];
-    for (const loop of all) loop.peers = all.filter((other) => other !== loop);
   }
 
   private report(topic: string, trouble: string | undefined, relief?: string): void {

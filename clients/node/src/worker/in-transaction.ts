@@ -1,6 +1,7 @@
 /** The option `transaction` of a handler. */
 import { Misplaced } from '../errors';
 import { atomically } from '../sql/transactions';
+import type { Abort } from './abort';
 import type { Job, Message } from './delivery';
 import type { HandlerCall } from './options';
 import { openerIn, type Source } from './source';
@@ -8,7 +9,7 @@ import { openerIn, type Source } from './source';
 const ROLL_BACK = new Error('the handler has chosen another outcome, or was interrupted');
 
 /** Commits the handler's writes with the completion. Any other outcome rolls them back. */
-export async function callInTransaction(source: Source, call: HandlerCall): Promise<unknown> {
+export async function callInTransaction(source: Source, call: HandlerCall, abort: Abort): Promise<unknown> {
   const delivery = call.deliveries[0] as Job | Message;
   let result;
   try {
@@ -17,7 +18,7 @@ export async function callInTransaction(source: Source, call: HandlerCall): Prom
       delivery.isFinished = false;
       result = await source.handler(call, transaction);
       if ('usedSteps' in delivery) delivery.usedSteps?.checkCompletion();
-      if (delivery.verdict ?? call.signal.aborted) throw ROLL_BACK;
+      if (delivery.verdict ?? abort.reason) throw ROLL_BACK;
       return result;
     }, async (transaction, value) => {
       if (!delivery.isFinished) await delivery.finish(transaction, value);

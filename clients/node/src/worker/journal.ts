@@ -8,7 +8,7 @@ import { ConsumerCalls, type LoadedSteps, type Step } from '../sql/consumer';
 import type { Execute } from '../sql/database';
 import type { Call } from './branches';
 import { breaksConnection } from './connection';
-import { leaseUsedAt, type JobHold } from './hold';
+import type { JobLease } from './lease';
 
 interface Page {
   jobs: (Omit<JobEnd, 'id'> & { message_id: string })[];
@@ -33,19 +33,19 @@ function isOutage(error: unknown): boolean {
 }
 
 export class Journal {
-  readonly execute: Execute = (statement) => this.repeating(() => this.hold.execute(statement));
+  readonly execute: Execute = (statement) => this.repeating(() => this.lease.execute(statement));
   readonly calls = new ConsumerCalls(this.execute);
   private readonly steps = new Map<string, Step & { rank: number; large?: boolean }>();
   private readonly visited = new Set<string>();
   private loading?: Promise<LoadedSteps>;
 
-  constructor(private readonly hold: JobHold, private readonly lose: () => never) {}
+  constructor(private readonly lease: JobLease, private readonly lose: () => never) {}
 
   /** Finds a step as it was when the handler first asked for any, and gives the call its rank. */
   async recall(call: Call, name: string, expected: Outcomes, place?: Place): Promise<Step> {
     const key = keyOf(name, place);
     this.visited.add(key);
-    if (this.hold.taken.has_steps && (await this.load()).lost) this.lose();
+    if (this.lease.taken.has_steps && (await this.load()).lost) this.lose();
     const step = this.steps.get(key);
     call.rank = step && isWritten(step) ? step.rank : Infinity;
     if (step?.large) return this.look(name, expected, place);
@@ -53,7 +53,7 @@ export class Journal {
   }
 
   async look(name: string, expected: Outcomes, options?: Place & { after?: string }) {
-    const receipt = this.hold.commits.receiptFor(name);
+    const receipt = this.lease.commits.receiptFor(name);
     const step = await this.calls.awaitStep(receipt, { name, options: { wait: false, ...options } });
     if (step.outcome === 'lost') this.lose();
     return this.checked(name, step, expected);
@@ -64,7 +64,7 @@ export class Journal {
     for (let step = first; ;) {
       const { jobs, resume_after: after } = step.result as Page;
       for (const job of jobs) {
-        const result = await unseal(this.hold.source.codec, job.result ?? null);
+        const result = await unseal(this.lease.source.codec, job.result ?? null);
         ends.push({ name: job.name ?? null, queue: job.queue, id: job.message_id, state: job.state, result } as JobEnd);
       }
       if (!after) return ends;
@@ -74,28 +74,28 @@ export class Journal {
 
   /** The wait for which the job was woken, if the handler has not come back to it. No handler must read its needs. */
   async skippedWait(): Promise<string | undefined> {
-    const waker = (await (this.hold.maybeCompleted ? this.loading : this.load()))?.woken_by;
+    const waker = (await (this.lease.maybeCompleted ? this.loading : this.load()))?.woken_by;
     return waker && waker.step !== 'needs' && !this.visited.has(keyOf(waker.step, waker)) ? waker.step : undefined;
   }
 
   /** Outlasts an outage for as long as the lease does, or a step's work would be done again. */
   async repeating<T>(call: () => Promise<T>): Promise<T> {
-    const { hold } = this;
+    const { lease } = this;
     for (let delay = 50; ; delay = Math.min(2 * delay, SECOND)) {
       try {
         return await call();
       } catch (error) {
         // A test helper renews no lease, and its connection does not come back.
-        if (hold.renewedAt === 0 || !isOutage(error)) throw error;
-        if (hold.abort.reason) throw hold.abort.reason;
-        if (hold.isLost || performance.now() > leaseUsedAt(hold, 1)) throw error;
+        if (lease.renewedAt === 0 || !isOutage(error)) throw error;
+        if (lease.abort.reason) throw lease.abort.reason;
+        if (lease.isLost || performance.now() > lease.expiresAt) throw error;
       }
       await pause(delay);
     }
   }
 
   private load(): Promise<LoadedSteps> {
-    return this.loading ??= this.calls.loadSteps(this.hold.taken).then((loaded) => {
+    return this.loading ??= this.calls.loadSteps(this.lease.taken).then((loaded) => {
       loaded.steps?.forEach((step, rank) => {
         this.steps.set(keyOf(step.step, step.kind === 'failure' ? { failure: step.round } : step), { ...step, rank });
       });

@@ -1,139 +1,111 @@
+/** The worker's loop. docs/reference/writing-a-worker.md specifies it. */
 import { AsyncResource } from 'node:async_hooks';
-import { randomUUID } from 'node:crypto';
-import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Member } from '../cluster/member';
 import { SECOND } from '../duration';
-import { codeOf, messageOf, Outdated } from '../errors';
-import { breaksConnection, refusesLogin } from './connection';
-import { Declaration, errorOf } from './declaration';
-import type { Hold } from './hold';
-import type { Leases } from './leases';
+import { Interruption, messageOf, Outdated } from '../errors';
+import { logEnd, logOutcome, logProblem, logRecovery } from './answers';
+import { refusesLogin } from './connection';
+import { groupIntoRuns } from './grouping';
+import { JobLease, nameOf, PartitionLease, type Holder, type Lease } from './lease';
 import type { Logger, Middleware } from './options';
-import type { Demand } from './protocol';
-import { GRACE } from './run';
-import { Runner, type Owner } from './runner';
-import { Server } from './server';
+import type { Answer, Offer, Result, State } from './protocol';
+import { GRACE, type Run } from './run';
+import type { Server } from './server';
 import type { Settings } from './settings';
-import { commonDemand, demandOf, fairest, MAX_MESSAGES, perStatement } from './slots';
-import type { Source } from './source';
+import { NO_OFFER, Slots } from './slots';
 import { Alarm, retryTime } from './time';
+import { WAKE_INTERVAL } from './waker';
 
-/** A statement for fewer jobs is too short to be worth a second one beside it. */
-const BACKLOG = MAX_MESSAGES / 2;
-
+/** Further outcomes go with the next call, so that large results or errors cannot exceed the server's limits. */
+const MAX_REPORTS_LENGTH = 8_000_000;
 const LONGEST_RETRY_WITH_LEASES = 250;
 
-/** While some queues keep the worker busy, it notices within this time that others have messages. */
-const LOOK_INTERVAL = 100;
+/** A call that is likely to find messages gets this long to end without a wake. */
+const PROMPT_ANSWER = 5;
 
-/** What a take under way may fill, in calls of the source's handler: free slots, and room for prefetching. */
-interface Reservation {
-  source: Source;
-  free: number;
-  ahead: number;
-}
-
-/** What the loop of a node has of the whole worker. */
-export interface NodeContext {
-  worker: string;
-  runner: Runner;
-  scope: AsyncResource;
-  member: Member;
-  declaration: Declaration;
-  /** The node lacks a queue or a group, which only the proxy may create. */
-  onMissing(): void;
-  onBurstEnd(): void;
-}
-
-/**
- * Decides what to take from one server, and when to report. Whatever has ended during one statement is reported with
- * the next, so batches form by themselves under load. The waiting connection takes, too: while the worker is idle,
- * which saves a round trip, and in a large backlog of jobs, so that the server works while handlers do.
- */
-export class Loop implements Owner {
+/** Makes one call after another to one server. Each states all that the worker holds there, and returns what is next. */
+export class Loop implements Holder {
   readonly log: Logger;
   readonly middleware: Middleware[];
-  readonly scope: AsyncResource;
-  readonly leases: Leases;
-  readonly runner: Runner;
+  /** Each delivery, until the server has answered its outcome. */
+  readonly held = new Set<Lease>();
   /** It takes no more. */
   isStopping = false;
-  hasEndedNeed = false;
-  /** The loops of the other nodes. */
-  peers: Loop[] = [];
 
-  private readonly server: Server;
-  private readonly alarm = new Alarm(() => { this.wake(); });
-  private readonly interruption = new Alarm(() => {
-    for (const run of this.runner.runsOf(this)) run.interrupt('stop');
-  });
-  private readonly deadline = new Alarm(() => { this.giveUp(); });
-  private resume?: () => void;
-  /** They lapse if a node is slow to answer. */
-  private readonly reservations = new Set<Reservation>();
-  /** The node's epoch when it was last seen; null if it was away. */
-  private epoch: string | null = null;
-  private isPrepared: boolean;
+  /** The number of the last call, and of the last one that was answered. */
+  private take = 0;
+  private seen = 0;
+  /** Messages may be waiting for a slot. */
+  protected more = false;
+  /** When the next call is due. */
+  private dueAt = Infinity;
+  /** Until then, the loop neither calls nor wakes, even if that is due. */
+  protected patientUntil = 0;
+  /** A delivery runs alone, or waits to. */
+  protected alone = false;
+  /** The runs that have their slots, and wait for the server's permission to start. */
+  protected readonly asking = new Set<Run>();
+  /** What happens when the next call is due: the end of the rest, or a wake of the call that sleeps. */
+  private onDue?: () => void;
+  private hasFreedRoom = false;
+  private expectsMessages = false;
+  /** `slots.finished` when the last call was sent, if that has found a burst drained. */
+  private drainedAt?: number;
   /** It ends when its handlers have. */
-  private isLeaving = false;
-  private hasNews = false;
+  protected isLeaving = false;
   private hasGivenUp = false;
-  /** There is more to take at once. Sending that statement before the handlers start lets server and worker overlap. */
-  private isAhead = false;
-  private isAboutToAssist = false;
-  /** The wait under way may fill all slots. */
-  private isWaitingToTake = false;
-  /** The last wait took all that it could, and another one would do as well as a take from a source that is ready. */
-  private isTrickling = false;
   private failures = 0;
-  private retryAt = 0;
-  private trouble?: string;
-  private awaitsUpdate = false;
+  private failedAt = -Infinity;
   private refusedAt = Infinity;
+  private trouble?: unknown;
+  private isAboutToRing = false;
 
-  constructor(private readonly settings: Settings, private readonly node?: NodeContext) {
+  private readonly alarm = new Alarm(() => { this.ring(); });
+  // This has a timer of its own, because the loop may be waiting for a server that does not answer.
+  private readonly expiry = new Alarm(() => { this.expire(); });
+  private readonly interruption = new Alarm(() => { for (const run of this.slots.runsOf(this)) run.interrupt('stop'); });
+  protected readonly deadline = new Alarm(() => { this.giveUp(); });
+
+  /** In a cluster, the loops of all nodes share `slots` and `scope`. */
+  constructor(
+    readonly settings: Settings, protected readonly server: Server,
+    readonly slots = new Slots(settings), readonly scope = new AsyncResource('QueenWorker'),
+  ) {
     this.log = settings.log;
     this.middleware = settings.middleware;
-    this.scope = node?.scope ?? new AsyncResource('QueenWorker');
-    this.runner = node?.runner ?? new Runner(settings);
-    this.isPrepared = node !== undefined;
-    const declaration = node?.declaration ?? new Declaration(settings, this.log);
-    this.server = new Server(settings, node?.worker ?? randomUUID(), declaration, {
-      // Other nodes may fill each slot as soon as it is free, and leave one only to a node that has messages.
-      wanted: () => (this.isStopping || (!this.runner.hasRoom && !node) ? [] : this.quietSources()),
-      hasUnstarted: () => this.runner.hasUnstarted,
-      wake: () => { this.wake(); },
-      onWaitFailure: (error) => {
-        if (!this.isStopping && this.trouble === undefined) this.log.warn(`${messageOf(error)}; trying again`);
-      },
-      onSlow: () => { this.dropReservations(); },
-    }, node?.member);
-    this.leases = this.server.leases;
-    this.runner.owners.add(this);
+    slots.loops.add(this);
+  }
+
+  get progressInterval(): number {
+    return this.settings.timing.progress;
   }
 
   /** Why the worker cannot take messages here. Anyone may ask, so it quotes no error, which may name hosts or roles. */
   get obstacle(): string | undefined {
-    if (this.awaitsUpdate) return this.trouble;
-    if (this.isAway || this.trouble !== undefined) return "the database cannot be used; see the worker's log";
+    if (this.trouble instanceof Outdated) return this.trouble.message;
+    if (this.isAway || this.failures > 0) return "the database cannot be used; see the worker's log";
     if (this.server.isLate) return 'the database does not answer';
-    return this.isPrepared && !this.server.isOutdated ? undefined : 'the worker is starting';
+    return this.server.isOutdated ? 'the worker is starting' : undefined;
   }
 
   /** Only a restart brings a new password. That would lose outcomes, so leases get as long as they last by default. */
   get needsRestart(): boolean {
-    return performance.now() > this.refusedAt + (this.leases.size ? 300 : 60) * SECOND;
+    return performance.now() > this.refusedAt + (this.held.size ? 300 : 60) * SECOND;
   }
 
+  /** May other nodes wait for this one? */
   get isResponsive(): boolean {
-    return !this.isAway && !this.isStopping && !this.server.isStalled && performance.now() >= this.retryAt;
+    return !this.isAway && this.failures === 0 && !this.server.isStalled;
+  }
+
+  /** No other delivery may start. */
+  get isAlone(): boolean {
+    return this.alone && this.isResponsive;
   }
 
   /** Fails, and closes the connections, if the worker could not work. */
   async prepare(): Promise<void> {
     try {
       await this.server.greet();
-      this.isPrepared = true;
     } catch (error) {
       await this.close();
       if (!this.isLeaving) throw error;
@@ -142,20 +114,129 @@ export class Loop implements Owner {
 
   /** Works until it is stopped. Returns the number of deliveries whose outcomes could not be recorded. */
   async work(): Promise<number> {
-    while (!this.hasGivenUp && !this.hasStopped) {
-      this.hasNews = this.isAhead = false;
-      await this.sleepUntil(performance.now() < this.retryAt ? this.retryAt : await this.tryTurn());
+    while (!this.hasGivenUp) {
+      try {
+        if (await this.round() === 'stopped') break;
+      } catch (error) {
+        this.onDue = undefined;
+        if (this.state === 'stopped') break;
+        this.noteFailure(error);
+        await this.rest(0);
+      }
     }
     await this.close();
-    return this.leases.size;
+    return this.held.size;
+  }
+
+  /** Makes one call, and rests after it. */
+  private async round(): Promise<State> {
+    const { server, slots } = this;
+    if (server.isOutdated) await server.checkVersion();
+    if (this.declareAt <= performance.now()) await server.declare();
+
+    const sentAt = performance.now();
+    const { state } = this;
+    const { finished } = slots;
+    const offer = this.offer();
+    this.dueAt = Infinity;
+    this.drainedAt = undefined;
+    this.hasFreedRoom = false;
+    this.more = offer.ahead === 0 && (offer.slots === 0 || offer.limits.some((limit) => limit.slots === 0));
+    this.patientUntil = this.expectsMessages && !this.more ? sentAt + PROMPT_ANSWER : 0;
+    const listed = [...this.held];
+    const reports = this.reportsOn(listed, sentAt);
+    const timeout = this.timeoutFor(offer);
+    if (timeout > 0 && state !== 'stopped') this.onDue = this.wake;
+    // Behind a pooler, the server takes a long silence for a death.
+    this.hurry(Math.min(this.declareAt - sentAt, server.isPooled ? WAKE_INTERVAL : Infinity));
+    const result = await server.wait(offer, timeout, reports, { take: ++this.take, seen: this.seen, state });
+    this.onDue = undefined;
+    this.patientUntil = 0;
+    this.seen = this.take;
+    this.absorb(result, listed, sentAt);
+
+    if (state === 'stopped') return state;
+    if (result.drained) this.noteDrained(finished);
+    const { again_ms: again = 0 } = result;
+    // Without a witness, a pooler hides a death between two calls, so the next one goes out before handlers start.
+    if (again > 0 || result.drained || !result.needs_witness) await this.rest(result.drained ? SECOND : again);
+    return state;
+  }
+
+  /** Acts on the result of a call. */
+  protected absorb(result: Result, listed: Lease[], sentAt: number): void {
+    const { slots } = this;
+    const { answers, deliveries = [], more = false, is_ready: isReady = false } = result;
+    if (this.failures > 0) this.log.info('the database answers again');
+    this.failures = 0;
+    this.refusedAt = Infinity;
+    this.trouble = undefined;
+    this.more = more;
+    this.alone = result.alone ?? false;
+    this.expectsMessages = isReady;
+
+    answers.forEach((answer, i) => { this.noteAnswer(listed[i] as Lease, answer, sentAt); });
+    for (const run of this.asking) {
+      if (run.leases.some((lease) => lease.mustAsk && !lease.isLost) || !this.asking.delete(run)) continue;
+      if (slots.isSeated(run)) slots.schedule(run);
+      else slots.admit(run);
+    }
+    if (deliveries.length) this.accept(deliveries, sentAt);
+    for (const problem of result.problems ?? []) logProblem(this.log, this.server.sourceOf(problem), problem);
+    slots.fill();
+    if ((this.hasFreedRoom || isReady) && slots.hasRoom) this.noteRoom();
+  }
+
+  /** Makes the next call due in this time at the latest. */
+  hurry(delay: number): void {
+    const now = performance.now();
+    if (now + delay >= this.dueAt) return;
+    this.dueAt = now + delay;
+    this.setAlarm(now);
+  }
+
+  /** Calls the handler of a run that has its slot, unless the server must agree first. */
+  start(run: Run): void {
+    const now = performance.now();
+    let mayStart = true;
+    for (const lease of run.leases) mayStart = lease.mayStart(now) && mayStart;
+    if (this.isStopping || run.isLost) {
+      this.finish(run);
+    } else if (mayStart) {
+      for (const lease of run.leases) lease.start(now);
+      void run.start().then(() => { this.proceed(run); });
+    } else {
+      this.ask(run);
+    }
+  }
+
+  /** The handler has ended, or will not start. */
+  finish(run: Run): void {
+    if (!this.slots.remove(run)) return;
+    this.asking.delete(run);
+    for (const lease of run.leases) this.keepOutcome(lease);
+    this.vacate(run);
+  }
+
+  /** Frees the slot of a run that has ended, or whose handler ignores its signal. */
+  vacate(run: Run): void {
+    const { slots } = this;
+    slots.vacate(run);
+    if (slots.hasRoomFor(run.source)) for (const loop of slots.loops) loop.noteRoom();
+    if (this.isStopping || (this.settings.burst && slots.occupied === 0)) this.hurry(0);
+    if (this.isLeaving) this.limitFarewell();
+  }
+
+  /** The outcomes that would soon be due go now, since a handler that blocks may be next. */
+  flush(): void {
+    if (this.dueAt < performance.now() + SECOND) this.hurry(0);
   }
 
   quiet(): void {
     this.isStopping = true;
-    this.retryAt = 0;
-    this.server.noteStop();
-    this.runner.advance();
-    this.wake();
+    this.patientUntil = 0;
+    for (const run of this.slots.runsOf(this)) if (run.leases[0]?.phase !== 'running') this.finish(run);
+    this.callNow();
   }
 
   stop(): void {
@@ -163,333 +244,258 @@ export class Loop implements Owner {
     this.isLeaving = true;
     this.quiet();
     const { stopTimeout, timing } = this.settings;
-    const { length } = this.runner.runsOf(this);
+    const { length } = this.slots.runsOf(this);
     if (length) this.log.info(`waiting up to ${stopTimeout / SECOND} s for ${length} handler(s)`);
     this.interruption.ringBy(performance.now() + stopTimeout);
     this.deadline.ringBy(performance.now() + stopTimeout + GRACE + timing.stopAllowance);
-    if (!this.isPrepared) this.giveUp();
-  }
-
-  /** For when the node may have gone away, come back, failed over, or got other buckets. */
-  followNode(): void {
-    const { epoch, isUp } = (this.node as NodeContext).member;
-    this.server.followNode();
-    if (this.epoch === (isUp ? epoch : null)) return;
-    this.epoch = isUp ? epoch : null;
-    this.retryAt = 0;
-    this.server.renewConnections();
-    for (const source of this.settings.sources) Object.assign(source, { isReady: true, resumeAt: 0 });
-    this.runner.advance();
-    this.wake();
-    this.wakePeers();
-  }
-
-  wake(): void {
-    this.hasNews = true;
-    this.resume?.();
-    this.assistSoon();
-    if (!this.isLeaving || this.hasGivenUp || this.runner.isBusyFor(this)) return;
-    // A statement that hangs is not worth the whole stop timeout if nothing depends on it, or its node is given up.
-    if (this.isAway && this.leases.size === 0) {
-      this.deadline.ringBy(0);
-    } else if (this.hasStopped || (this.isAway && this.server.isStalled)) {
-      this.deadline.ringBy(performance.now() + this.settings.timing.stopAllowance);
-    }
+    this.limitFarewell();
+    if (this.server.isOutdated) this.giveUp();
   }
 
   /** Nothing is taken from such a node, but heartbeats and outcomes are still tried. */
-  private get isAway(): boolean {
-    return this.node?.member.isUp === false;
+  protected get isAway(): boolean {
+    return this.server.member?.isUp === false;
   }
 
-  private get isDone(): boolean {
-    return this.leases.size === 0 && this.server.taking === 0 && !this.runner.isBusyFor(this);
+  protected get declareAt(): number {
+    return this.isStopping || this.isAway ? Infinity : this.server.declaration.dueAt;
   }
 
-  private get hasStopped(): boolean {
-    return this.isLeaving && this.isDone;
+  protected get state(): State {
+    if (!this.isStopping) return 'working';
+    return this.isLeaving && this.held.size === 0 && !this.slots.isBusyFor(this) ? 'stopped' : 'stopping';
+  }
+
+  protected offer(): Offer {
+    return this.isStopping ? NO_OFFER : this.slots.offer(this.settings.sources);
+  }
+
+  protected timeoutFor(offer: Offer): number {
+    const { timing } = this.settings;
+    return offer.isBrief ? 0 : this.held.size > 0 || this.server.member ? timing.shortWait : timing.longWait;
+  }
+
+  /** On one server, that server decides. */
+  protected mayRunAlone(lease: Lease): boolean {
+    return lease.isSuspect;
+  }
+
+  protected ask(run: Run): void {
+    this.asking.add(run);
+    this.hurry(0);
+  }
+
+  /** A slot is free. Handlers that end within a millisecond share the call that fills it. */
+  protected noteRoom(): void {
+    this.hasFreedRoom = true;
+    if (this.more) this.hurry(this.slots.occupied > 0 ? 1 : 0);
+  }
+
+  protected noteFailure(error: unknown): void {
+    const message = messageOf(error);
+    const isNew = this.failures++ === 0 || message !== messageOf(this.trouble);
+    if (isNew && !this.hasGivenUp) this.log.warn(error instanceof Outdated ? message : `${message}; trying again`);
+    this.trouble = error;
+    this.failedAt = performance.now();
+    this.refusedAt = refusesLogin(error) ? Math.min(this.refusedAt, this.failedAt) : Infinity;
+    this.patientUntil = retryTime(this.failures, this.held.size ? LONGEST_RETRY_WITH_LEASES : undefined);
+    this.server.noteFailure(error);
+    for (const lease of this.held) lease.noteFailedCall();
+  }
+
+  /** A call that hangs is not worth the whole stop timeout if nothing depends on it. */
+  protected limitFarewell(): void {
+    if (this.state === 'stopped') this.deadline.ringBy(performance.now() + this.settings.timing.stopAllowance);
+  }
+
+  protected endBurst(): void {
+    this.stop();
+  }
+
+  /** Unlike `hurry`, this also follows a change of `patientUntil`. */
+  protected callNow(): void {
+    this.dueAt = Infinity;
+    this.hurry(0);
+  }
+
+  private reportsOn(leases: Lease[], now: number): string[] {
+    const { isAlone } = this.slots;
+    let length = 0;
+    return leases.map((lease) => {
+      lease.hasSentOutcome = lease.phase === 'ended' && length < MAX_REPORTS_LENGTH;
+      if (lease.hasSentOutcome) {
+        const report = lease.outcome();
+        length += report.length;
+        return report;
+      }
+      if (lease.phase === 'ended') this.hurry(0);
+      if (lease.phase === 'waiting') lease.mustAsk ||= isAlone || lease.shouldPromise(now);
+      if (lease.isSuspect) return lease.heartbeat(now, this.mayRunAlone(lease) ? 'alone' : undefined);
+      return lease.heartbeat(now, lease.mustAsk && lease.phase !== 'waiting' ? 'now' : undefined);
+    });
+  }
+
+  private noteAnswer(lease: Lease, answer: Answer, sentAt: number): void {
+    if (answer.status === 'locked' || !this.held.has(lease)) return;
+    if (answer.status === 'held') {
+      lease.noteHeld(answer, sentAt);
+      this.expiry.ringBy(lease.usableUntil);
+    } else if (lease.hasSentOutcome) {
+      this.held.delete(lease);
+      logOutcome(this.log, lease, answer);
+    } else if (lease.phase === 'ended') {
+      // Its outcome comes next, and is answered in the same way.
+      lease.maybeReported ||= answer.status === 'cancelled';
+    } else {
+      this.held.delete(lease);
+      // After its own completion, the handler goes on, and its outcome is still reported.
+      if (answer.status === 'cancelled' || !lease.maybeCompleted) this.lose(lease, answer);
+    }
+  }
+
+  private lose(lease: Lease, { status, error }: Answer): void {
+    // A job that is cancelled by force leaves no trace, but nothing else ends a lease that was not cut before its time.
+    const isRemoved = status === 'lost' && error === undefined && lease instanceof JobLease
+      && lease.renewedAt > this.failedAt && performance.now() < lease.usableUntil;
+    const kind = status === 'cancelled' || isRemoved ? 'cancelled' : 'lost';
+    if (kind === 'cancelled') this.log.info(`${nameOf(lease)} was cancelled`);
+    else this.log.warn(`${nameOf(lease)} is no longer this worker's${error === undefined ? '' : `: ${error}`}`);
+    lease.isLost = true;
+    lease.lose(new Interruption(kind));
+    if (lease.phase === 'waiting' && lease.run?.isLost) this.finish(lease.run);
+  }
+
+  private accept(deliveries: NonNullable<Result['deliveries']>, sentAt: number): void {
+    const { server, slots } = this;
+    const now = performance.now();
+    const leases = deliveries.map((taken) => {
+      const source = server.sourceOf(taken);
+      const lease = 'id' in taken
+        ? new JobLease(source, taken, server.execute, this) : new PartitionLease(source, taken, server.execute);
+      if (source.trouble !== undefined) logRecovery(this.log, source);
+      lease.takenAt = now;
+      lease.renew(taken.lease_ms, sentAt, now);
+      this.expiry.ringBy(lease.usableUntil);
+      this.held.add(lease);
+      return lease;
+    });
+    const startable = this.isStopping ? [] : slots.withoutOverlaps(leases);
+    if (startable.length < leases.length) {
+      const kept = new Set(startable);
+      for (const lease of leases) if (!kept.has(lease)) this.keepOutcome(lease);
+      if (this.isStopping) this.hurry(0);
+    }
+    for (const run of groupIntoRuns(this, startable)) {
+      slots.add(run);
+      if (run.isSuspect) this.ask(run);
+    }
+    this.alone ||= startable.some((lease) => lease.isSuspect);
+    // The first handler may end the process, so it waits until the server knows that the others have not started.
+    if (startable.some((lease) => lease.phase === 'waiting' && lease.isFragile && !lease.isSuspect)) {
+      for (const lease of startable) lease.mustAsk ||= lease.phase === 'seated';
+    }
+  }
+
+  /** A batch of several partitions may need further calls of its handler. */
+  private proceed(run: Run): void {
+    const settled = this.slots.has(run) && run.takeSettled();
+    if (!settled) {
+      this.finish(run);
+      return;
+    }
+    this.slots.releasePartitions(run, settled);
+    for (const lease of settled) this.keepOutcome(lease);
+    this.slots.schedule(run);
+  }
+
+  private keepOutcome(lease: Lease): void {
+    lease.end();
+    this.settings.failures.note(lease);
+    if (lease.isLost) {
+      this.held.delete(lease);
+      return;
+    }
+    logEnd(this.log, lease);
+    this.held.add(lease);
+    this.hurry(lease.taken.report_ms ?? 0);
+  }
+
+  /** Handlers may add messages, so a burst ends when each node has found nothing since the last one has ended. */
+  private noteDrained(finished: number): void {
+    const { slots } = this;
+    this.drainedAt = finished;
+    if (slots.occupied > 0) return;
+    const undecided = [...slots.loops].filter((loop) => !loop.isAway && loop.drainedAt !== slots.finished);
+    for (const loop of undecided) if (loop.drainedAt !== undefined) loop.hurry(0);
+    if (undecided.length === 0) this.endBurst();
+  }
+
+  private expire(): void {
+    const now = performance.now();
+    for (const lease of this.held) {
+      if (now < lease.usableUntil) {
+        this.expiry.ringBy(lease.usableUntil);
+      } else if (lease.phase === 'running' && !lease.maybeCompleted && !lease.abort.reason) {
+        this.log.warn(`the lease of ${nameOf(lease)} could not be extended in time`);
+        lease.lose(new Interruption('lost'));
+      }
+    }
+  }
+
+  private async rest(longest: number): Promise<void> {
+    if (this.hasGivenUp) return;
+    const now = performance.now();
+    this.dueAt = Math.min(this.dueAt, now + (this.state === 'stopped' ? 0 : longest));
+    await new Promise<void>((resolve) => {
+      this.onDue = resolve;
+      this.setAlarm(now);
+    });
+    this.onDue = undefined;
+  }
+
+  private readonly wake = (): void => {
+    this.server.waker.wake();
+    this.patientUntil = performance.now() + WAKE_INTERVAL;
+    this.alarm.ringBy(this.patientUntil);
+  };
+
+  private setAlarm(now: number): void {
+    const time = Math.max(this.dueAt, this.patientUntil);
+    if (time > now) {
+      this.alarm.ringBy(time);
+    } else if (!this.isAboutToRing) {
+      this.isAboutToRing = true;
+      // Handlers that start or end at the same moment come first.
+      setImmediate(() => {
+        this.isAboutToRing = false;
+        this.ring();
+      });
+    }
+  }
+
+  /** The alarm may be that of an earlier round. */
+  private ring(): void {
+    const time = Math.max(this.dueAt, this.patientUntil);
+    if (this.hasGivenUp || time <= performance.now()) this.onDue?.();
+    else this.alarm.ringBy(time);
   }
 
   private giveUp(): void {
     this.hasGivenUp = true;
     void this.server.close();
-    this.wake();
+    this.ring();
   }
 
   private async close(): Promise<void> {
-    this.hasGivenUp = true;
-    await this.server.leave();
-    this.runner.remove(this);
-    for (const alarm of [this.alarm, this.interruption, this.deadline]) alarm.cancel();
-  }
-
-  private wakePeers(): void {
-    for (const peer of this.peers) peer.wake();
-  }
-
-  private async sleepUntil(time: number): Promise<void> {
-    if (!this.hasNews && performance.now() < time && !this.hasStopped) {
-      this.alarm.ringBy(time);
-      await new Promise<void>((resolve) => { this.resume = resolve; });
+    this.hasGivenUp = this.isStopping = true;
+    this.onDue = undefined;
+    await this.server.close();
+    // Sources outlive the loop, so its slots and partitions must be freed.
+    for (const run of this.slots.runsOf(this)) {
+      run.abandon();
+      this.finish(run);
     }
-    // Handlers that end at the same moment then share a statement.
-    if (!this.isAhead) await nextTurn();
-  }
-
-  /** Returns when to go on, unless there is news before. */
-  private async tryTurn(): Promise<number> {
-    try {
-      return await this.turn();
-    } catch (error) {
-      const message = messageOf(error);
-      this.awaitsUpdate = error instanceof Outdated;
-      const line = this.awaitsUpdate ? message : `${message}; trying again`;
-      if (!this.hasGivenUp && message !== this.trouble) this.log.warn(line);
-      this.trouble = message;
-      this.refusedAt = refusesLogin(error) ? Math.min(this.refusedAt, performance.now()) : Infinity;
-      this.server.noteFailure(error);
-      this.retryAt = retryTime(++this.failures, this.leases.size ? LONGEST_RETRY_WITH_LEASES : undefined);
-      if (!this.isAway) void this.node?.member.probe();
-      this.wakePeers();
-      return this.retryAt;
-    } finally {
-      this.runner.advance();
-    }
-  }
-
-  private async turn(): Promise<number> {
-    const { server, leases } = this;
-    const { waiter } = server;
-    if (server.isOutdated) await server.checkVersion();
-    if (server.mustReport || leases.heartbeatAt <= performance.now()) await this.sendHeartbeats();
-    if (this.declareAt <= performance.now()) await server.declare();
-    if (server.lookedAt + LOOK_INTERVAL <= performance.now()) await this.look();
-    if (this.settings.burst && this.hasEndedNeed && this.isDone && !this.isStopping) {
-      await server.settleFlows();
-      this.hasEndedNeed = false;
-      this.runner.hasWorked = true;
-    }
-
-    this.assistSoon();
-    const isWaiting = this.waitAndTake();
-    const now = performance.now();
-    const candidates = this.candidates();
-    const source = fairest(candidates);
-    if (source) {
-      source.isReady = false;
-      this.isAhead = await this.take('main', source, candidates.length);
-      return 0;
-    }
-    if (!isWaiting) waiter.wait();
-    const wakeAt = waiter.outdatedAt();
-    const reportAt = this.reportAt(now);
-    if (Math.min(reportAt, wakeAt) <= now) {
-      await server.report({ wake: wakeAt <= now ? waiter.wake() : undefined });
-      return 0;
-    }
-    return this.settings.sources.reduce(
-      (time, { isReady, resumeAt }) => (isReady && resumeAt > now ? Math.min(time, resumeAt) : time),
-      Math.min(leases.heartbeatAt, reportAt, wakeAt, this.declareAt, this.continueBurst()));
-  }
-
-  /** When reports are worth a statement of their own. */
-  private reportAt(now: number): number {
-    const { leases } = this;
-    if (leases.hasUrgent) return now;
-    const gatheredAt = leases.reportedAt + this.settings.timing.gather;
-    return this.runner.isSupplied && now < gatheredAt ? gatheredAt : leases.outcomeAt;
-  }
-
-  private async sendHeartbeats(): Promise<void> {
-    await this.server.report({ withHeartbeats: true });
-    if (this.trouble !== undefined) {
-      this.log.info('the database answers again');
-      this.server.waiter.resume();
-    }
-    this.trouble = undefined;
-    this.awaitsUpdate = false;
-    this.refusedAt = Infinity;
-    this.failures = 0;
-    this.runner.advance();
-  }
-
-  private get declareAt(): number {
-    return this.isStopping || this.isAway ? Infinity : this.server.declaration.dueAt;
-  }
-
-  private get mayTake(): boolean {
-    return !this.isStopping && !this.isAway && !this.isWaitingToTake && !this.server.mustReport && this.runner.hasRoom;
-  }
-
-  private quietSources(): Source[] {
-    return this.settings.sources.filter((source) => !source.isReady && !source.hasBacklog);
-  }
-
-  /** Asks for the sources that no wait has watched, so that they get their turns. */
-  private async look(): Promise<void> {
-    const { waiter } = this.server;
-    const quiet = this.mayTake ? this.quietSources() : [];
-    // Otherwise a wait for them begins in this turn.
-    const isOccupied = waiter.ended !== undefined || this.wanting().length > 0;
-    if (!isOccupied || (this.isTrickling && this.demandOfWait()) || !waiter.misses(quiet)) return;
-    await this.server.look(quiet);
-  }
-
-  private wanting(mayHaveMessages = (source: Source) => source.isReady): Source[] {
-    const now = performance.now();
-    return this.settings.sources.filter((source) => mayHaveMessages(source) && source.resumeAt <= now
-      && (source.load.occupied < source.concurrency || this.runner.prefetch.slotsFor(source) > 0));
-  }
-
-  private rivals(): Source[] {
-    return this.peers.flatMap((peer) => (peer.isResponsive ? peer.wanting() : []));
-  }
-
-  private candidates(mayHaveMessages?: (source: Source) => boolean): Source[] {
-    const sources = this.mayTake ? this.wanting(mayHaveMessages) : [];
-    if (sources.length === 0) return sources;
-    const { slots, prefetch } = this.runner;
-    const rivals = this.rivals();
-    return sources.filter((source) => slots.freeFor(source, rivals) + prefetch.slotsFor(source, rivals) > 0);
-  }
-
-  /** If all is done, begins another round or stops. Returns when to go on. */
-  private continueBurst(): number {
-    if (!this.settings.burst || this.isStopping) return Infinity;
-    const { runner } = this;
-    const present = [this, ...this.peers].filter(({ isAway }) => !isAway);
-    const sources = present.flatMap(({ settings }) => settings.sources);
-    if (runner.slots.occupied > 0 || present.length === 0) return Infinity;
-    if (sources.some(({ isReady }) => isReady) || !present.every(({ isDone }) => isDone)) return Infinity;
-    if (present.some(({ hasEndedNeed }) => hasEndedNeed)) return this.hasEndedNeed ? 0 : Infinity;
-    if (performance.now() < runner.putOffUntil) return runner.putOffUntil;
-    // Handlers may have added messages, so a burst ends only after a round that finds nothing in any queue.
-    if (runner.hasWorked) for (const source of sources) source.isReady = true;
-    else if (this.node) this.node.onBurstEnd();
-    else this.stop();
-    runner.hasWorked = false;
-    this.wakePeers();
-    return 0;
-  }
-
-  /** What a wait may take. Only while no handler runs: one that blocks would keep that from other workers. */
-  private demandOfWait(): Demand | undefined {
-    const { sources, burst } = this.settings;
-    if (this.node || burst || !this.runner.isEmpty || !this.server.waiter.isFree || !this.mayTake) return undefined;
-    const { slots, prefetch } = this.runner;
-    if (sources.length > 1) return commonDemand(sources, slots.free);
-    const source = sources[0] as Source;
-    return demandOf(source, perStatement(source, slots.freeFor(source) + prefetch.slotsFor(source)));
-  }
-
-  private waitAndTake(): boolean {
-    const { sources, concurrency, prefetch } = this.settings;
-    const { waiter } = this.server;
-    const demand = this.isTrickling || !sources.some(({ isReady }) => isReady) ? this.demandOfWait() : undefined;
-    if (!demand) return false;
-    this.isWaitingToTake = true;
-    this.isTrickling = false;
-    for (const source of sources) source.isReady = false;
-    waiter.use(sources, async () => {
-      const { holds, more = false, problems = [] } = await this.server.waitAndTake(demand)
-        .finally(() => { this.isWaitingToTake = false; });
-      for (const { source } of holds) {
-        source.isReady ||= more;
-        source.lastTurn = ++this.runner.slots.turns;
-      }
-      // A wait on several sources takes one message of a partition, and no more than the narrowest handler can start.
-      this.isTrickling = holds.length === 1 && problems.length === 0
-        && (sources.length === 1 || (concurrency + prefetch === 1 && holds[0]?.source.group === undefined));
-      if (holds.length) waiter.linger();
-      this.runner.add(this, holds);
-    });
-    return true;
-  }
-
-  /** Takes jobs on the waiting connection, if it is free and the turn is that of a backlog. */
-  private assistSoon(): void {
-    const { waiter } = this.server;
-    if (this.isAboutToAssist || !waiter.isFree || !this.settings.sources.some((source) => source.hasBacklog)) return;
-    this.isAboutToAssist = true;
-    setImmediate(() => {
-      this.isAboutToAssist = false;
-      const candidates = this.candidates((source) => source.isReady || source.hasBacklog);
-      const source = fairest(candidates);
-      if (!source?.hasBacklog || !waiter.isFree) return;
-      waiter.use(undefined, () => this.take('assisting', source, candidates.length));
-    });
-  }
-
-  /** Takes the source's share of the free slots. Returns whether one statement was too small for that. */
-  private async take(on: 'main' | 'assisting', source: Source, candidates: number): Promise<boolean> {
-    const { runner, server } = this;
-    const rivals = this.rivals();
-    const contenders = candidates + rivals.length;
-    const free = Math.min(Math.ceil(runner.slots.free / contenders), runner.slots.freeFor(source, rivals));
-    const share = free + Math.ceil(runner.prefetch.slotsFor(source, rivals) / candidates);
-    const slots = perStatement(source, share);
-    const reservation = { source, free: Math.min(free, slots), ahead: Math.max(slots - free, 0) };
-    const demand = demandOf(source, slots);
-    const wake = source.hasBacklog && !server.waiter.isPooled ? server.waiter.wake() : undefined;
-    const isTrial = source.failures > 0;
-    const wasIdle = this.demandOfWait() !== undefined;
-    let holds: Hold[] = [];
-    this.isTrickling = false;
-    source.lastTurn = ++runner.slots.turns;
-    this.reservations.add(reservation);
-    this.reserve(reservation, 1);
-    this.wakePeers();
-    try {
-      const haul = await server.take(on, source, { ...demand, wake });
-      holds = haul.holds;
-      source.isReady ||= haul.more ?? false;
-      if (haul.problems?.[0]) this.suspend(source, errorOf(haul.problems[0]));
-      else if (isTrial) this.reinstate(source);
-    } catch (error) {
-      source.isReady = true;
-      if (breaksConnection(error)) throw error;
-      this.suspend(source, error);
-    } finally {
-      source.hasBacklog = source.group === undefined && holds.length === demand.slots && holds.length >= BACKLOG;
-      if (this.reservations.delete(reservation)) this.reserve(reservation, -1);
-      if (holds.length && wasIdle) server.waiter.linger();
-      runner.add(this, holds);
-      if (holds.length) server.waiter.tookMessages();
-      this.wakePeers();
-    }
-    return slots < share && holds.length === demand.slots;
-  }
-
-  private reserve({ source, free, ahead }: Reservation, sign: 1 | -1): void {
-    this.runner.slots.occupy(source, sign * free);
-    this.runner.prefetch.reserve(source, sign * ahead);
-  }
-
-  private dropReservations(): void {
-    for (const reservation of this.reservations) this.reserve(reservation, -1);
-    this.reservations.clear();
-    this.runner.advance();
-    this.wake();
-    this.wakePeers();
-  }
-
-  private suspend(source: Source, error: unknown): void {
-    source.isReady = true;
-    source.resumeAt = retryTime(++source.failures);
-    if (codeOf(error) === 'QN005') this.server.renewConnections();
-    if (['42704', 'QN006'].includes(codeOf(error))) {
-      // A declaration creates the group, or logs why it cannot.
-      this.node?.onMissing();
-      return;
-    }
-    const trouble = `queue ${JSON.stringify(source.queue)}: ${messageOf(error)}; trying again`;
-    if (trouble !== source.trouble) this.log.warn(trouble);
-    source.trouble = trouble;
-  }
-
-  private reinstate(source: Source): void {
-    if (source.trouble) this.log.info(`queue ${JSON.stringify(source.queue)} can be read again`);
-    source.trouble = undefined;
-    source.failures = 0;
+    this.slots.loops.delete(this);
+    for (const alarm of [this.alarm, this.expiry, this.interruption, this.deadline]) alarm.cancel();
   }
 }

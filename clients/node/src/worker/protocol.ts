@@ -26,6 +26,7 @@ interface Taken extends SourceName {
   server_run?: string;
   lease_ms: number;
   heartbeat_ms: number;
+  report_ms?: number;
   attempt: number;
   /** In microseconds. */
   enqueued_at: number;
@@ -47,7 +48,7 @@ export interface TakenJob extends Taken {
   is_needed?: boolean;
 }
 
-export interface TakenLease extends Taken {
+export interface TakenPartition extends Taken {
   partition: string;
   offset: number;
   ids: string[];
@@ -73,6 +74,7 @@ export interface Report extends Omit<Verdict, 'outcome'> {
   id?: string;
   offset?: number;
   committed?: string;
+  start?: 'now' | 'alone';
   started?: false;
   progress?: string;
   ran_us?: number;
@@ -85,6 +87,7 @@ export const encodeReport = (report: Report): string => escapeCharacters(JSON.st
 export interface Answer {
   status: 'held' | 'done' | 'retrying' | 'dead' | 'cancelled' | 'lost' | 'locked' | 'invalid';
   lease_ms?: number;
+  start?: boolean;
   error?: string;
 }
 
@@ -103,27 +106,43 @@ export interface Declared {
 
 export interface Result {
   answers: Answer[];
-  deliveries?: (TakenJob | TakenLease)[];
+  deliveries?: (TakenJob | TakenPartition)[];
   problems?: Problem[];
-  ready?: SourceName[];
+  again_ms?: number;
   more?: boolean;
+  is_ready?: boolean;
+  alone?: boolean;
+  drained?: boolean;
   declare?: boolean;
   pooled?: boolean;
   needs_witness?: boolean;
 }
 
-export interface CallOptions {
-  wake?: true;
-  state?: 'stopping' | 'stopped';
-  unanswered?: number[];
-  witness?: 'alive' | 'gone';
+export type State = 'working' | 'stopping' | 'stopped';
+
+export interface Limit extends SourceName {
+  slots?: number;
+  per_slot?: number;
+  batch_size?: number;
 }
 
 /** What a call may take. */
-export interface Demand {
-  slots: number;
+export interface Offer {
+  readonly slots: number;
+  readonly ahead: number;
+  readonly limits: readonly Limit[];
+  readonly look?: true;
+  /** The call must not sleep, since other nodes wait for the slots. */
+  readonly isBrief?: boolean;
+}
+
+export interface WaitOptions extends Partial<Pick<Offer, 'ahead' | 'limits' | 'look'>> {
   take?: number;
-  batch_size?: number;
+  seen?: number;
+  state?: State;
+  may_block?: true;
+  burst?: true;
+  pace_ms?: number;
   max_messages?: number;
 }
 
@@ -150,31 +169,24 @@ export class WorkerCalls extends Calls {
       ${JSON.stringify(options)}::jsonb)${this.column}`);
   }
 
-  async report(reports: string[], options: CallOptions = {}): Promise<Result> {
+  async report(reports: string[], options: { wake?: true; witness?: 'alive' | 'gone' } = {}): Promise<Result> {
     return this.result(sql`SELECT queen.worker_report(${this.caller.worker}::uuid, ${listOf(reports)},
       ${await this.options(options)})${this.column}`);
   }
 
-  async take(source: SourceName, { slots, ...options }: Demand & CallOptions, reports: string[] = []): Promise<Result> {
+  /** For the helpers for tests. */
+  async take(source: SourceName, slots: number): Promise<Result> {
+    return this.result(sql`SELECT queen.worker_take(${this.caller.worker}::uuid, ${namesOf([source])},
+      ${slots}::integer, NULL, ${await this.options(FORM)})${this.column}`);
+  }
+
+  async wait(names: Sql, timeout: number, slots = 0, reports: string[] = [], options?: WaitOptions): Promise<Result> {
     const { worker, node } = this.caller;
-    // A consumer takes whatever the node has, so the epoch does not matter.
-    const names = node === undefined
-      ? namesOf([source]) : sql`ARRAY[${routed(source.queue, node, null)}], ${array([source.group])}`;
-    return this.result(sql`SELECT queen.worker_take(${worker}::uuid, ${names}, ${slots}::integer, ${listOf(reports)},
-      ${await this.options({ ...options, ...FORM })})${this.column}`);
-  }
-
-  /** A take without a worker lets flows catch up. */
-  settleFlows(): Promise<unknown> {
-    return this.result(sql`SELECT queen.worker_take(NULL, '{}', NULL, 0)${this.column}`);
-  }
-
-  async wait(
-    sources: readonly SourceName[], timeout: number, { slots, ...options }: Demand & CallOptions = { slots: 0 },
-    reports: string[] = [],
-  ): Promise<Result> {
+    // Any other server refuses the call. A consumer takes whatever the node has, so the epoch does not matter.
+    const id = node === undefined
+      ? sql`${worker}::uuid` : sql`CASE WHEN ${routed('pg-queen', node, null)} <> '' THEN ${worker}::uuid END`;
     // CALL reads the defaults of missing arguments each time, even if it is prepared.
-    return this.result(sql`CALL queen.worker_wait(${this.caller.worker}::uuid, ${namesOf(sources)}, ${slots}::integer,
+    return this.result(sql`CALL queen.worker_wait(${id}, ${names}, ${slots}::integer,
       ${listOf(reports)}, ${interval(timeout)}::interval, ${await this.options({ ...options, ...FORM })}, NULL)`);
   }
 
@@ -200,7 +212,7 @@ function listOf(reports: string[]): Sql {
   return sql`${reports.length ? `[${reports.join(',')}]` : null}::json`;
 }
 
-function namesOf(sources: readonly SourceName[]): Sql {
+export function namesOf(sources: readonly SourceName[]): Sql {
   const groups = ifAny(sources.map(({ group }) => group), array) ?? sql`NULL`;
   return sql`${array(sources.map(({ queue }) => queue))}, ${groups}`;
 }

@@ -9,7 +9,7 @@ import { inSpan } from '../tracing';
 import type { Codec } from '../types';
 import { Abort } from './abort';
 import { Job, Message } from './delivery';
-import { leaseUsedAt, nameOf, type Hold, type JobHold, type LeaseHold } from './hold';
+import { nameOf, type Lease, type JobLease, type PartitionLease } from './lease';
 import { callInTransaction } from './in-transaction';
 import { callThrough } from './middleware';
 import type { HandlerCall, Logger, Middleware } from './options';
@@ -32,13 +32,15 @@ export interface RunContext {
   readonly isStopping: boolean;
   /** The asynchronous context in which the worker was started. */
   readonly scope: AsyncResource;
+  /** Frees the slot of a run whose handler goes on after its grace. */
+  vacate?(run: Run): void;
 }
 
 /** A message on its way to the handler, or the verdict on one that will not get there. */
 export type Input = { message: unknown } | { verdict: Verdict };
 
 export const asInput = (message: unknown): Input => ({ message });
-const isSealed = ({ taken }: JobHold) => isEnvelope(taken.message);
+const isSealed = ({ taken }: JobLease) => isEnvelope(taken.message);
 
 class Call implements HandlerCall {
   readonly #abort: Abort;
@@ -54,10 +56,8 @@ class Call implements HandlerCall {
   }
 }
 
-/** Calls the handler, and sets the verdicts of its holds. It never rejects. */
-export abstract class Run<H extends Hold = Hold> {
-  /** Called if the handler goes on after its grace, and the run with it. */
-  onOverdue?: () => void;
+/** Calls the handler, and sets the verdicts of its leases. It never rejects. */
+export abstract class Run<H extends Lease = Lease> {
   /** Ends with the handler, even if that is abandoned. Undefined from then on. */
   handling?: Promise<void>;
   protected abort = new Abort();
@@ -65,35 +65,40 @@ export abstract class Run<H extends Hold = Hold> {
   private settle?: (ending: Ending) => void;
   private graceTimers?: NodeJS.Timeout[];
 
-  constructor(protected readonly context: RunContext, readonly source: Source, public holds: H[]) {}
+  constructor(readonly context: RunContext, readonly source: Source, public leases: H[]) {}
 
   abstract start(): Promise<void>;
 
-  /** If the run must start again, removes and returns the holds that have their verdicts already. */
+  /** If the run must start again, removes and returns the leases that have their verdicts already. */
   takeSettled(): H[] | undefined {
     return undefined;
   }
 
-  /** The holds of the call under way. */
+  /** The leases of the call under way. */
   protected get inHand(): H[] {
-    return this.holds;
+    return this.leases;
   }
 
   /** The server delivers such a job by itself, so it is in no larger batch. */
-  get aloneFor(): number | undefined {
-    return this.holds[0]?.taken.alone_ms;
+  get isSuspect(): boolean {
+    return this.leases[0]?.isSuspect ?? false;
+  }
+
+  get isLost(): boolean {
+    // They are lost in order, so looking at the last one first saves a large batch quadratic time.
+    return (this.leases.at(-1)?.isLost ?? true) && this.leases.every((lease) => lease.isLost);
   }
 
   interrupt(kind: Interruption['kind']): void {
     const reason = new Interruption(kind);
-    for (const hold of this.holds) hold.abort.fire(reason);
+    for (const lease of this.leases) lease.abort.fire(reason);
     this.signal(reason);
   }
 
   /** A batch as a whole is told when none of its deliveries is left. */
   noticeLoss(reason: Interruption): void {
     // They are lost in order, so looking at the last one first saves a large batch quadratic time.
-    if (this.inHand.at(-1)?.abort.reason && this.inHand.every((hold) => hold.abort.reason)) this.signal(reason);
+    if (this.inHand.at(-1)?.abort.reason && this.inHand.every((lease) => lease.abort.reason)) this.signal(reason);
   }
 
   /** Stops waiting for the handler, which has had its signal. */
@@ -124,15 +129,15 @@ export abstract class Run<H extends Hold = Hold> {
     }
     // A run that goes on keeps a second handler from starting on its partition.
     if (kind === 'stop' || this.source.group === undefined) this.abandon();
-    else this.onOverdue?.();
+    else this.context.vacate?.(this);
   }
 
   protected call(deliveries: (Job | Message)[]): Promise<Ending> {
-    const { source } = this;
+    const { source, abort } = this;
     const { queue, group, codec } = source;
-    const handler = source.transaction ? (own: HandlerCall) => callInTransaction(source, own) : source.handler;
+    const handler = source.transaction ? (own: HandlerCall) => callInTransaction(source, own, abort) : source.handler;
     // The handler may change its array.
-    const call = new Call(queue, group, deliveries.slice(), this.abort);
+    const call = new Call(queue, group, deliveries.slice(), abort);
     const handle = () => inSpan(queue, deliveries, () => callThrough(this.context.middleware, handler, call));
     const work = group === undefined || source.transaction ? handle : () => handle().then(this.checkAcks);
     return this.supervise(codec ? () => workerCodec.run(codec, work) : work);
@@ -140,13 +145,13 @@ export abstract class Run<H extends Hold = Hold> {
 
   /** After `ack(tx)`, only that commit completes a message. For a job, the server sees to that. */
   private readonly checkAcks = (value: unknown): unknown => {
-    const doubtful = (this.inHand as LeaseHold[]).filter((hold) => hold.acknowledged > hold.done);
-    return doubtful.length ? Promise.all(doubtful.map((hold) => hold.checkAcknowledged())).then(() => value) : value;
+    const doubtful = (this.inHand as PartitionLease[]).filter((lease) => lease.acknowledged > lease.done);
+    return doubtful.length ? Promise.all(doubtful.map((lease) => lease.checkAcknowledged())).then(() => value) : value;
   };
 
   /** Runs a handler or a codec, either of which may hang, within the time limit. */
   protected async supervise(work: () => Promise<unknown>): Promise<Ending> {
-    const { timeout = this.holds[0]?.taken.time_limit_ms } = this.source;
+    const { timeout = this.leases[0]?.taken.time_limit_ms } = this.source;
     const alarm = timeout === undefined ? undefined : new Alarm(() => { this.interrupt('timeout'); });
     alarm?.ringBy(performance.now() + (timeout ?? 0));
     // AsyncLocalStorage.enterWith changes the current resource, so each call gets one of its own.
@@ -199,23 +204,23 @@ export abstract class Run<H extends Hold = Hold> {
   }
 }
 
-export class JobRun extends Run<JobHold> implements StepHost {
+export class JobRun extends Run<JobLease> implements StepHost {
   async start(): Promise<void> {
-    const { holds } = this;
-    const decoded = holds.some(isSealed) ? await this.decode(holds.map((hold) => hold.message())) : undefined;
-    const started: JobHold[] = [];
+    const { leases } = this;
+    const decoded = leases.some(isSealed) ? await this.decode(leases.map((lease) => lease.message())) : undefined;
+    const started: JobLease[] = [];
     const jobs: Job[] = [];
-    for (let i = 0; i < holds.length; i++) {
-      const hold = holds[i] as JobHold;
-      if (hold.isLost) continue;
-      const input = this.parse(decoded?.[i] ?? asInput(hold.message()));
+    for (let i = 0; i < leases.length; i++) {
+      const lease = leases[i] as JobLease;
+      if (lease.isLost) continue;
+      const input = this.parse(decoded?.[i] ?? asInput(lease.message()));
       if ('message' in input) {
-        if (hold.abort.reason) continue;
-        started.push(hold);
-        jobs.push(new Job(hold, input.message, this));
+        if (lease.abort.reason) continue;
+        started.push(lease);
+        jobs.push(new Job(lease, input.message, this));
       } else {
-        hold.verdict = input.verdict;
-        hold.thrown = { error: input.verdict.cause };
+        lease.verdict = input.verdict;
+        lease.thrown = { error: input.verdict.cause };
       }
     }
     if (jobs.length === 0) return;
@@ -232,21 +237,21 @@ export class JobRun extends Run<JobHold> implements StepHost {
     const common = verdictOf(ending);
     const resumed = [];
     for (let i = 0; i < jobs.length; i++) {
-      const hold = started[i] as JobHold;
+      const lease = started[i] as JobLease;
       const job = jobs[i] as Job;
       job.close();
       if (job.verdict?.outcome === 'retry') job.usedSteps?.noteError(job.verdict.cause);
       else if (!job.verdict && 'error' in ending) job.usedSteps?.noteError(ending.error);
       if (job.usedSteps?.hasExited) continue;
-      const { reason } = hold.abort;
-      hold.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
-      if (hold.verdict === common && 'error' in ending) hold.thrown = ending;
-      if (hold.verdict !== COMPLETE) continue;
-      if (hold.taken.has_steps) resumed.push(this.warnOfSkippedWait(hold, job));
-      if (running.duplicates?.has(job.id) && !hold.maybeCompleted) this.warnOfDuplicate();
-      if (this.source.batchSize === undefined && 'value' in ending) this.keepResult(hold, job, ending.value);
-      if (job.result !== undefined && hold.verdict === COMPLETE) {
-        hold.verdict = { outcome: 'complete', result: job.result };
+      const { reason } = lease.abort;
+      lease.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
+      if (lease.verdict === common && 'error' in ending) lease.thrown = ending;
+      if (lease.verdict !== COMPLETE) continue;
+      if (lease.taken.has_steps) resumed.push(this.warnOfSkippedWait(lease, job));
+      if (running.duplicates?.has(job.id) && !lease.maybeCompleted) this.warnOfDuplicate();
+      if (this.source.batchSize === undefined && 'value' in ending) this.keepResult(lease, job, ending.value);
+      if (job.result !== undefined && lease.verdict === COMPLETE) {
+        lease.verdict = { outcome: 'complete', result: job.result };
       }
     }
     if (resumed.length) await Promise.all(resumed);
@@ -254,10 +259,10 @@ export class JobRun extends Run<JobHold> implements StepHost {
     if (this.source.codec) await this.sealResults(this.source.codec);
   }
 
-  private async warnOfSkippedWait(hold: JobHold, job: Job): Promise<void> {
+  private async warnOfSkippedWait(lease: JobLease, job: Job): Promise<void> {
     const name = await job.steps.skippedWait();
     if (name === undefined) return;
-    this.context.log.warn(`${nameOf(hold)} completed without coming back to its wait "${name}"; `
+    this.context.log.warn(`${nameOf(lease)} completed without coming back to its wait "${name}"; `
       + 'a handler runs again from its start, so put the checks before a wait into steps');
   }
 
@@ -267,68 +272,68 @@ export class JobRun extends Run<JobHold> implements StepHost {
   }
 
   private async sealResults(codec: Codec): Promise<void> {
-    const holds = this.holds.filter(({ verdict }) => verdict.result !== undefined);
-    if (holds.length === 0) return;
-    await this.supervise(() => Promise.all(holds.map(async (hold) => {
-      const json = hold.verdict.result;
+    const leases = this.leases.filter(({ verdict }) => verdict.result !== undefined);
+    if (leases.length === 0) return;
+    await this.supervise(() => Promise.all(leases.map(async (lease) => {
+      const json = lease.verdict.result;
       // This is what is reported if the codec fails or hangs.
-      hold.verdict = hold.taken.is_needed ? verdictFor('retry', 'the codec has not encoded the result') : COMPLETE;
+      lease.verdict = lease.taken.is_needed ? verdictFor('retry', 'the codec has not encoded the result') : COMPLETE;
       try {
-        hold.verdict = { outcome: 'complete', result: (await seal(codec, { json })).json };
+        lease.verdict = { outcome: 'complete', result: (await seal(codec, { json })).json };
       } catch (error) {
-        this.dropResult(hold, error);
+        this.dropResult(lease, error);
       }
     })));
   }
 
-  private keepResult(hold: JobHold, job: Job, result: unknown): void {
+  private keepResult(lease: JobLease, job: Job, result: unknown): void {
     try {
       if (result !== undefined) job.setResult(result);
     } catch (error) {
-      this.dropResult(hold, error);
+      this.dropResult(lease, error);
     }
   }
 
   /** The work is done, so a result that cannot be stored is no reason to do it again. But others may need it. */
-  private dropResult(hold: JobHold, error: unknown): void {
-    if (hold.taken.is_needed) hold.verdict = verdictOnThrow(error, 'fail');
-    else this.context.log.warn(`${nameOf(hold)} is completed without its result: ${messageOf(error)}`);
+  private dropResult(lease: JobLease, error: unknown): void {
+    if (lease.taken.is_needed) lease.verdict = verdictOnThrow(error, 'fail');
+    else this.context.log.warn(`${nameOf(lease)} is completed without its result: ${messageOf(error)}`);
   }
 }
 
-export class LeaseRun extends Run<LeaseHold> {
+export class PartitionRun extends Run<PartitionLease> {
   async start(): Promise<void> {
-    const hold = this.holds[0] as LeaseHold;
+    const lease = this.leases[0] as PartitionLease;
     const { source } = this;
-    const count = hold.length;
+    const count = lease.length;
     const turnEndsAt = performance.now() + TURN;
-    while (hold.done < count && !hold.abort.reason && !this.context.isStopping) {
+    while (lease.done < count && !lease.abort.reason && !this.context.isStopping) {
       const now = performance.now();
       // A handler that never yields keeps the heartbeats, and the alarm for the lease's end, from running.
-      if (hold.done > 0 && (now > turnEndsAt || now > leaseUsedAt(hold, 1 / 2))) {
-        source.leaseSize = hold.done;
+      if (lease.done > 0 && (now > turnEndsAt || now > lease.expiresAt - lease.taken.heartbeat_ms)) {
+        source.leaseSize = lease.done;
         return;
       }
-      this.abort = hold.abort = new Abort();
-      const verdict = await this.step(hold);
+      this.abort = lease.abort = new Abort();
+      const verdict = await this.step(lease);
       if (verdict !== COMPLETE) {
-        hold.verdict = verdict;
+        lease.verdict = verdict;
         return;
       }
     }
-    if (hold.done < count) return;
-    hold.verdict = COMPLETE;
+    if (lease.done < count) return;
+    lease.verdict = COMPLETE;
     source.leaseSize = Math.min(Math.max(source.leaseSize, 2 * count), MAX_LEASE_SIZE);
   }
 
   /** Calls the handler with the next messages, and counts those that it completes. */
-  private async step(hold: LeaseHold): Promise<Verdict> {
+  private async step(lease: PartitionLease): Promise<Verdict> {
     const messages: Message[] = [];
-    const end = Math.min(hold.done + (this.source.batchSize ?? 1), hold.length);
+    const end = Math.min(lease.done + (this.source.batchSize ?? 1), lease.length);
     const stored = [];
-    for (let index = hold.done; index < end; index++) stored.push(hold.message(index));
+    for (let index = lease.done; index < end; index++) stored.push(lease.message(index));
     const inputs = stored.some(isEnvelope) ? await this.decode(stored) : stored.map(asInput);
-    const { reason: earlyReason } = hold.abort;
+    const { reason: earlyReason } = lease.abort;
     if (earlyReason) return verdictBeforeStart(earlyReason);
     for (const input of inputs) {
       const parsed = this.parse(input);
@@ -336,20 +341,20 @@ export class LeaseRun extends Run<LeaseHold> {
         if (messages.length === 0) return parsed.verdict;
         break;
       }
-      messages.push(new Message(hold, hold.done + messages.length, parsed.message));
+      messages.push(new Message(lease, lease.done + messages.length, parsed.message));
     }
 
     const ending = await this.call(messages);
     for (const message of messages) message.close();
-    const { reason } = hold.abort;
+    const { reason } = lease.abort;
     const chosen = reason ? undefined : messages.find((message) => message.verdict);
     // After a throw, nothing says that the messages before the chosen one were worked on.
     if (chosen?.verdict && ('value' in ending || chosen === messages[0])) {
-      hold.done += messages.indexOf(chosen);
+      lease.done += messages.indexOf(chosen);
       return chosen.verdict;
     }
     const verdict = verdictOf(ending, reason);
-    if (verdict === COMPLETE) hold.done += messages.length;
+    if (verdict === COMPLETE) lease.done += messages.length;
     return verdict;
   }
 }

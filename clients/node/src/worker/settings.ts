@@ -23,6 +23,8 @@ export interface Settings {
   concurrency: number;
   prefetch: number;
   stopTimeout: number;
+  /** From QUEEN_PACE; undefined for the server's default. */
+  pace?: number;
   log: Logger;
   failures: Failures;
   codec?: Codec;

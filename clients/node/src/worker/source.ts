@@ -2,7 +2,7 @@ import { ConsumerCalls } from '../sql/consumer';
 import { bind, type Begin, type Execute } from '../sql/database';
 import type { Database } from '../sql/drivers';
 import type { ProducerCalls } from '../sql/producer';
-import { openerOf, type Open } from '../sql/transactions';
+import { openerOf, type Open, type Opener } from '../sql/transactions';
 import type { ClusterNode, Codec, QueueOptions } from '../types';
 
 /** A queue with its handler, and what the worker knows about it. Each node of a cluster has a shallow copy. */
@@ -31,15 +31,8 @@ export interface Source {
     callsOnProxy?(): ProducerCalls;
   };
 
-  /** It may have messages. */
-  isReady: boolean;
-  /** The last statement asked for many jobs, and got them all. */
-  hasBacklog: boolean;
-  /** The slots of its handlers that run, and those that statements under way may fill, on all nodes. */
+  /** The slots of its handlers, on all nodes. */
   readonly load: { occupied: number };
-  lastTurn: number;
-  failures: number;
-  resumeAt: number;
   /** The last error in taking from it that was logged. */
   trouble?: string;
   /** How many messages of a partition the handler can be expected to finish in one turn. */
@@ -58,7 +51,7 @@ export function callsIn(transaction: Database, caller: string, { node }: Source)
   };
 }
 
-export function openerIn({ node, test }: Source, using: unknown, option: string): Open {
+export function openerIn({ node, test }: Source, using: unknown, option: string): Opener {
   if (using === 'node' && !node) throw new TypeError('only a worker with the option cluster has nodes');
   if (test && using === test.transaction) return test.open;
   const open = openerOf(using === 'node' ? node : using, option);

@@ -3,7 +3,7 @@ import { seal, unseal } from '../codec';
 import { messageOf, SavedFailure } from '../errors';
 import { stringify } from '../json';
 import type { Call } from './branches';
-import type { JobHold } from './hold';
+import type { JobLease } from './lease';
 import { isWritten, type Journal } from './journal';
 import { fromSaved, toSaved, type SavedError } from './saved-errors';
 
@@ -15,7 +15,7 @@ export class StepFailures {
   private readonly saved = new Map<unknown, string>();
   private saving = Promise.resolve();
 
-  constructor(private readonly hold: JobHold, private readonly journal: Journal) {}
+  constructor(private readonly lease: JobLease, private readonly journal: Journal) {}
 
   /** Is a failure unsaved? Trying the failed step again is not going on, so those of `next` do not count. */
   isPending(next?: string): boolean {
@@ -31,7 +31,7 @@ export class StepFailures {
     const failure = (this.counts.get(name) ?? 0) + 1;
     const step = await this.journal.recall(call, name, ['failed'], { failure });
     if (!isWritten(step)) return;
-    const error = fromSaved(await unseal(this.hold.source.codec, step.result) as SavedError);
+    const error = fromSaved(await unseal(this.lease.source.codec, step.result) as SavedError);
     this.counts.set(name, failure);
     this.saved.set(error, name);
     call.hasFailed = true;
@@ -47,7 +47,7 @@ export class StepFailures {
 
   /** No branch goes on until the failures so far are saved. */
   save(next?: string): Promise<void> {
-    const { source: { codec }, commits } = this.hold;
+    const { source: { codec }, commits } = this.lease;
     if (!this.isPending(next)) return this.saving;
     const failures = this.unsaved.splice(0);
     return this.saving = this.saving.then(async () => {
@@ -63,7 +63,7 @@ export class StepFailures {
 
   /** The error for a dead letter, if the handler has thrown a saved failure or wrapped one: no retry could differ. */
   escaped(thrown: unknown): Error | undefined {
-    const { source: { queue }, taken: { id } } = this.hold;
+    const { source: { queue }, taken: { id } } = this.lease;
     for (let error = thrown, depth = 0; error !== undefined && depth < 5; depth++) {
       const name = this.saved.get(error);
       if (name !== undefined) {

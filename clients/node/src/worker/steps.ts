@@ -14,7 +14,7 @@ import { checkedFlow, ProducerCalls } from '../sql/producer';
 import { atomically, isRefusedCommit } from '../sql/transactions';
 import { Branches, Heeded, nextTurn, type Call } from './branches';
 import { breaksConnection } from './connection';
-import type { JobHold } from './hold';
+import type { JobLease } from './lease';
 import { isWritten, Journal, keyOf } from './journal';
 import { callsIn, openerIn } from './source';
 import { StepFailures } from './step-failures';
@@ -85,10 +85,10 @@ export class Steps {
   private hasFailed = false;
   private hasWaitInStep = false;
 
-  constructor(private readonly hold: JobHold, private readonly host: StepHost) {
-    this.journal = new Journal(hold, () => this.lose());
-    this.failures = new StepFailures(hold, this.journal);
-    this.branches = new Branches(hold.taken.attempt > 1, () => { this.unwind('wait'); });
+  constructor(private readonly lease: JobLease, private readonly host: StepHost) {
+    this.journal = new Journal(lease, () => this.lose());
+    this.failures = new StepFailures(lease, this.journal);
+    this.branches = new Branches(lease.taken.attempt > 1, () => { this.unwind('wait'); });
   }
 
   get hasExited(): boolean {
@@ -134,7 +134,7 @@ export class Steps {
 
   transaction(name: string, work: (transaction: never) => unknown, options: TransactionOptions): Promise<unknown> {
     return this.named(name, 'step', (call) => {
-      const { source } = this.hold;
+      const { source } = this.lease;
       checkFunction(work, `the work of step "${name}"`);
       if (isDatabase(options)) throw new TypeError('transaction() takes its pool as { using }');
       const open = openerIn(source, checked(options, ['using']).using, 'using');
@@ -171,13 +171,13 @@ export class Steps {
       }
       if (step.outcome === 'timed_out') return undefined;
       // A signal without a value must not look like a timeout.
-      return await unseal(this.hold.source.codec, step.result ?? null) ?? true;
+      return await unseal(this.lease.source.codec, step.result ?? null) ?? true;
     });
   }
 
   children(name: string, jobs: readonly ChildJob[], options: ChildrenOptions): Promise<JobEnd[]> {
     return this.named(name, 'wait', async (call) => {
-      const { journal, hold: { source: { codec, node }, commits } } = this;
+      const { journal, lease: { source: { codec, node }, commits } } = this;
       const { onFailure, timeout } = checked(options, ['onFailure', 'timeout']);
       const wait = { name, timeout: interval(timeout) };
       const own = checkedFlow(jobs);
@@ -187,7 +187,7 @@ export class Steps {
       this.checkWait(name);
       // A proxy cannot check the lease.
       if (node && commits.receipt.committed) await journal.look(name, JOBS);
-      const parent = node ? this.hold.taken : commits.receipt;
+      const parent = node ? this.lease.taken : commits.receipt;
       await sendSealed(codec, own.map(({ message }) => encode(message)),
         () => node?.callsOnProxy?.() ?? new ProducerCalls(journal.execute),
         (calls, encoded) => journal.repeating(() => calls.enqueueChildren(parent, name, encoded, own, onFailure)),
@@ -223,7 +223,7 @@ export class Steps {
   /** The handler has failed with this error, and its steps have ended. */
   noteError(error: unknown): void {
     const escaped = this.failures.escaped(error);
-    if (escaped && !this.hold.abort.reason) this.exit ??= { error: escaped };
+    if (escaped && !this.lease.abort.reason) this.exit ??= { error: escaped };
   }
 
   skippedWait(): Promise<string | undefined> {
@@ -232,35 +232,35 @@ export class Steps {
 
   /** Ends the delivery of a handler that has unwound. If a step has been written meanwhile, the job runs again. */
   async leave(): Promise<void> {
-    const { hold, exit, journal } = this;
+    const { lease, exit, journal } = this;
     if (typeof exit === 'object') {
       const isFinal = exit.error instanceof Misplaced || exit.error instanceof SavedFailure
         || (exit.error === this.refusal && codeOf(exit.error) === TOO_LARGE);
-      hold.verdict = verdictOnThrow(exit.error, isFinal ? 'fail' : 'retry');
-      hold.thrown = exit;
+      lease.verdict = verdictOnThrow(exit.error, isFinal ? 'fail' : 'retry');
+      lease.thrown = exit;
       return;
     }
-    hold.verdict = REQUEUE;
-    hold.isWaiting = !(this.refusal instanceof Interruption);
+    lease.verdict = REQUEUE;
+    lease.isWaiting = !(this.refusal instanceof Interruption);
     const [first, ...others] = this.waits.values();
     if (exit !== 'wait' || !first) return;
     try {
       await this.failures.save();
       const also = others.map(({ name, timeout, options }) => ({ step: name, timeout, ...options }));
       const options = { ...first.options, also: also.length ? also : undefined };
-      const { receipt } = hold.commits;
-      const { outcome } = await hold.completing(() => journal.calls.awaitStep(receipt, { ...first, options }));
-      if (outcome === 'waiting') hold.isLost = true;
+      const { receipt } = lease.commits;
+      const { outcome } = await lease.completing(() => journal.calls.awaitStep(receipt, { ...first, options }));
+      if (outcome === 'waiting') lease.isLost = true;
     } catch (error) {
-      hold.isWaiting = false;
-      hold.verdict = verdictFor(breaksConnection(error) ? 'requeue' : 'retry', error);
-      hold.thrown = { error };
+      lease.isWaiting = false;
+      lease.verdict = verdictFor(breaksConnection(error) ? 'requeue' : 'retry', error);
+      lease.thrown = { error };
     }
   }
 
   /** Replays a step, or performs it. */
   private async once(call: Call, name: string, perform: (save: Save) => Promise<void>): Promise<unknown> {
-    const { journal, hold: { source: { codec }, commits } } = this;
+    const { journal, lease: { source: { codec }, commits } } = this;
     await this.goOn(name);
     await this.failures.replay(call, name);
     const saved = await journal.recall(call, name, ['saved']);
@@ -273,7 +273,7 @@ export class Steps {
       await perform(async (value, calls) => {
         state.isSaving = true;
         // Work that returns after its signal may be incomplete.
-        if (this.hold.abort.reason) throw this.hold.abort.reason;
+        if (this.lease.abort.reason) throw this.lease.abort.reason;
         const json = state.json = value === undefined ? undefined : resultJson(name, value);
         const stored = codec && json !== undefined ? (await seal(codec, { json })).json : json;
         const isSaved = await commits.saving({ step: name }, (receipt) => calls.saveStep(receipt, name, stored));
@@ -301,7 +301,7 @@ export class Steps {
   }
 
   private noteProgress(): void {
-    const { taken } = this.hold;
+    const { taken } = this.lease;
     // The server has restarted the attempts.
     if (taken.attempt > 1) taken.is_last = false;
     // The waits have not outlasted this step, whose branch can go on in the next run.
@@ -324,7 +324,7 @@ export class Steps {
   }
 
   private noteFailure(name: string, error: unknown): void {
-    if (error instanceof Waiting || typeof this.exit === 'object' || this.hold.abort.reason) return;
+    if (error instanceof Waiting || typeof this.exit === 'object' || this.lease.abort.reason) return;
     // The handler is unwinding, so it cannot deal with the error, and no wait would bring the job back for it.
     if (this.isCutShort) this.exit = { error };
     this.failures.note(name, error);
@@ -363,7 +363,7 @@ export class Steps {
     return this.track(async (call) => {
       const { uses } = this;
       checkName(name);
-      if (this.hold.source.transaction) {
+      if (this.lease.source.transaction) {
         this.refuse(new Misplaced(`"${name}" is inside the transaction of its handler; `
           + 'drop the option transaction, and use job.transaction for each step'));
       }
@@ -385,7 +385,7 @@ export class Steps {
   }
 
   private track<T>(work: (call: Call) => Promise<T>, isWait = false): Promise<T> {
-    const refusal = this.refusal ?? this.hold.abort.reason;
+    const refusal = this.refusal ?? this.lease.abort.reason;
     if (refusal && this.branches.isEmpty && ++this.refusals > MAX_REFUSALS) {
       if (!this.ending) this.host.giveUp(refusal);
       return new Promise(ignore);
@@ -396,7 +396,7 @@ export class Steps {
       call, () => (refusal ? Promise.reject(refusal) : work(call)).catch((error: unknown) => this.raise(call, error)),
     ).finally(() => {
       // A handler that unwinds never gets to await its other steps, whose rejections would end the process.
-      if (this.refusal ?? this.hold.abort.reason) result.catch(ignore);
+      if (this.refusal ?? this.lease.abort.reason) result.catch(ignore);
     });
     if (isWait) result = Object.assign(Heeded.resolve(result), { onHeed: () => { call.isUnheeded = false; } });
     return result;
@@ -404,14 +404,14 @@ export class Steps {
 
   /** Only the failure of a step's own work is replayed, so a handler must not act on any other error. */
   private raise(call: Call, error: unknown): never {
-    const isOwn = call.hasFailed === true || error instanceof Waiting || this.hold.abort.reason !== undefined;
+    const isOwn = call.hasFailed === true || error instanceof Waiting || this.lease.abort.reason !== undefined;
     if (error instanceof Misplaced || !isOwn) this.refuse(error as Error);
     throw error;
   }
 
   private warnOfHoldUp(): void {
     if (!this.isCutShort) return;
-    warnOnce(`a job of queue "${this.hold.source.queue}" is held up by the wait of another of its branches; `
+    warnOnce(`a job of queue "${this.lease.source.queue}" is held up by the wait of another of its branches; `
       + 'alongside a wait or after Promise.race, put slow work into steps');
   }
 
@@ -450,11 +450,11 @@ export class Steps {
 
   private lose(): never {
     // An earlier interruption decides the verdict.
-    if (this.hold.abort.reason) throw this.hold.abort.reason;
+    if (this.lease.abort.reason) throw this.lease.abort.reason;
     const error = new Interruption('lost');
     [this.exit, this.refusal] = ['requeue', error];
     this.branches.unwind(error);
-    this.hold.lose(error);
+    this.lease.lose(error);
     throw error;
   }
 }

@@ -4,24 +4,17 @@ const LONGEST_TIMER = 2 ** 31 - 1;
 
 /** The library's own tests change these, so that they neither wait for them nor race against them. */
 export const DEFAULT_TIMING = {
-  /** The longest time between heartbeats, besides what the server asks for. */
-  heartbeat: Infinity,
+  /** The timeout of a call: while the worker holds something, and otherwise. */
+  shortWait: 5 * SECOND,
+  longWait: 30 * SECOND,
   /** How long a statement may be without an answer, beyond the timeout of a wait. */
   deadline: 30 * SECOND,
   /** After this much of that time, the worker is no longer ready. */
   late: 10 * SECOND,
-  /** How long a statement may be without an answer while that endangers a lease. */
-  silence: 3 * SECOND,
+  /** How often a statement without an answer is looked at. */
+  watch: 2.5 * SECOND,
   /** Once handlers have kept the event loop for this long, the next one waits for the worker's own work. */
   stretch: 10,
-  /** How long the waiting connection stays free for a better use than a wait on no queues. */
-  pause: 100,
-  /** How long a worker that was idle puts off its next wait, so that the wait can carry a short handler's outcome. */
-  linger: 10,
-  /** How often prefetched deliveries that are not about to start are parked. */
-  review: 100,
-  /** While deliveries are prefetched, how long outcomes wait for the next take. */
-  gather: 50,
   /** How long a change of a job's progress waits for later ones. So a short job costs no heartbeat. */
   progress: SECOND,
   /** The delay of a delivery that is given back because it must not run beside another. */

@@ -23,8 +23,9 @@ import type {
   BatchOptions, ConsumeOptions, InTransaction, Logger, Middleware, PartitionOptions, RunOptions, WorkerOptions,
   WorkOptions,
 } from './options';
-import type { Runner } from './runner';
+import { Server } from './server';
 import type { Settings } from './settings';
+import type { Slots } from './slots';
 import { DEFAULT_TIMING } from './time';
 
 const SHARED_OPTIONS = ['connection', 'cluster', 'concurrency', 'prefetch', 'stopTimeout'];
@@ -33,6 +34,7 @@ const CONSUME_OPTIONS = [...WORK_OPTIONS, 'group', 'start', 'retries'];
 const DEFAULT_BATCH_SIZE = 100;
 const MAX_PARTITIONS = 1000;
 const MAX_PREFETCH = 10_000;
+const MAX_PACE = 1000;
 
 /** For the application's own clean-up, if handlers run on after a stop. */
 const TIME_TO_EXIT = SECOND / 10;
@@ -66,6 +68,12 @@ function flag(value: unknown, name: string): boolean {
   throw new TypeError(`${name} must be true or false`);
 }
 
+function paceOf(text: string | undefined): number | undefined {
+  if (!text) return undefined;
+  if (/^\d+$/.test(text) && Number(text) <= MAX_PACE) return Number(text);
+  throw new QueenError(`QUEEN_PACE must be from 0 to ${MAX_PACE} milliseconds, and not ${JSON.stringify(text)}`);
+}
+
 /** A name as it comes back from the server. JavaScript may pass a number, or half of a surrogate pair. */
 function asText(name: string | number | null | undefined): string {
   if (name === undefined || name === null) throw new TypeError('a queue needs a name');
@@ -90,16 +98,16 @@ function listOf(sources: Settings['sources']): string {
   return names.join(', ') + (sources.length > names.length ? ` and ${sources.length - names.length} more` : '');
 }
 
-/** The calls of `run` in this process that have not returned, and the runners that others have left behind. */
+/** The calls of `run` in this process that have not returned, and the slots that others have left behind. */
 let running = 0;
-const stopped: Runner[] = [];
+const stopped: Slots[] = [];
 
 /** They would run beside the next delivery of their messages, and finish them twice. */
 function endStragglers(log: Logger): void {
-  const runners = stopped.splice(0);
-  if (runners.length === 0) return;
+  const left = stopped.splice(0);
+  if (left.length === 0) return;
   setTimeout(() => {
-    if (!runners.some((runner) => runner.hasStragglersOfStop)) return;
+    if (!left.some((slots) => slots.hasStragglersOfStop)) return;
     log.warn('ending the process, since handlers still run whose messages were given back');
     process.exit();
   }, TIME_TO_EXIT).unref();
@@ -218,8 +226,8 @@ export class Worker<Queues = AnyQueues> {
     const { sources, log } = settings;
     if (this.loop) throw new Error('the worker is running already');
     if (sources.length === 0) throw new Error('the worker has no handlers; call work() or consume() first');
-    for (const source of sources) source.isReady = true;
-    const loop = this.loop = settings.cluster ? new Fleet(settings) : new Loop(settings);
+    settings.pace = paceOf(process.env.QUEEN_PACE);
+    const loop = this.loop = settings.cluster ? new Fleet(settings) : new Loop(settings, new Server(settings));
     this.state = 'working';
     const goesOn = () => this.state !== 'stopping';
     const health = serveHealth(process.env.QUEEN_HEALTH, (path) => {
@@ -281,14 +289,14 @@ export class Worker<Queues = AnyQueues> {
     // At a terminal, it is Ctrl-Z.
     if (!isatty(0)) process.on('SIGTSTP', quiet);
     const started = this.start(options);
-    const runner = this.loop?.runner;
+    const slots = this.loop?.slots;
     running++;
     try {
       await started;
       await this.stopped();
     } finally {
       process.off('SIGTERM', onSignal).off('SIGINT', onSignal).off('SIGTSTP', quiet);
-      if (firstAt !== undefined && runner?.hasStragglersOfStop) stopped.push(runner);
+      if (firstAt !== undefined && slots?.hasStragglersOfStop) stopped.push(slots);
       if (--running === 0) endStragglers(this.settings.log);
     }
   }
@@ -372,12 +380,7 @@ export class Worker<Queues = AnyQueues> {
       handler: batchSize === undefined
         ? (call, ...within) => (handler as (...given: unknown[]) => unknown)(call.deliveries[0], ...within)
         : (call) => handler(call.deliveries as never, call.signal as never),
-      isReady: true,
-      hasBacklog: false,
       load: { occupied: 0 },
-      lastTurn: 0,
-      failures: 0,
-      resumeAt: 0,
       leaseSize: 1,
       partitions: new Map(),
       suspects: new Map(),

@@ -1,3 +1,4 @@
+import { SECOND } from '../duration';
 import { decode } from '../encoding';
 import { QueenError, type Interruption } from '../errors';
 import { parse, stringify } from '../json';
@@ -8,48 +9,62 @@ import type { Execute } from '../sql/database';
 import type { MessageHeaders } from '../types';
 import { Abort } from './abort';
 import { OwnCommits } from './own-commits';
-import { encodeReport, type TakenJob, type TakenLease } from './protocol';
+import { encodeReport, type Answer, type Report, type TakenJob, type TakenPartition } from './protocol';
+import type { Run } from './run';
 import type { Source } from './source';
 import { COMPLETE, REQUEUE } from './verdicts';
 
-/** After a shorter wait for a slot, the server's own count of the run time is good enough. */
-const NOTABLE_WAIT = 10;
+/** How often a heartbeat may record how far a partition has come. */
+const OFFSET_INTERVAL = SECOND;
 
 /** How a job's progress gets to its server. */
-export interface Pace {
-  readonly interval: number;
-  hurry(hold: JobHold): void;
+export interface Holder {
+  readonly progressInterval: number;
+  hurry(delay: number): void;
 }
 
-/** A job or the lease of a partition, from when it is taken until its outcome is recorded. */
-abstract class AnyHold<Taken extends TakenJob | TakenLease> {
+/** A job, or consecutive messages of a partition, from when it is taken until its outcome is recorded. */
+abstract class AnyLease<Taken extends TakenJob | TakenPartition> {
   verdict = REQUEUE;
   /** What the handler has thrown. */
   thrown?: { error: unknown };
   abort = new Abort();
-  run?: { noticeLoss(reason: Interruption): void };
-  /** It is `parked` while its handler has to wait for others. */
-  phase: 'taken' | 'parked' | 'running' | 'ended' = 'taken';
+  run?: Run;
+  phase: 'waiting' | 'seated' | 'running' | 'ended' = 'waiting';
   isLost = false;
-  /** The server may have been promised that it will not start before the next heartbeat is answered. */
+  /** It may be what crashes workers, and the server has yet to let it run alone. */
+  isSuspect: boolean;
+  /** It starts only when an answer says so. */
+  mustAsk: boolean;
+  /** The server has recorded that it has not started. */
   isPromised = false;
   /** The handler has completed it in a transaction of its own, which may or may not commit. */
   maybeCompleted = false;
   /** When that call returned; Infinity until then. */
   completedAt = Infinity;
-  /** When the statement that took or last extended it was sent. The lease runs from some moment after that. */
+  takenAt = 0;
+  /** When the call was sent that took or last extended it. The lease counts from then. */
   renewedAt = 0;
-  reportAt = 0;
-  /** A report on it is under way, so the other connection must leave it alone. */
-  isSent = false;
+  expiresAt = 0;
+  /** The rest of the lease is the handler's time to react to its signal. */
+  usableUntil = 0;
+  /** The last call had its outcome, and not a heartbeat. */
+  hasSentOutcome = false;
   /** Its outcome was in a call that failed, but may have committed. */
   maybeReported = false;
-  /** How often its outcome has met a lock. */
-  refusals = 0;
+  protected startedAt?: number;
+  private isPromising = false;
   private ownCommits?: OwnCommits;
 
   /** `execute` runs the statements that must not hold up the heartbeats, such as those of steps. */
-  constructor(readonly source: Source, readonly taken: Taken, readonly execute: Execute) {}
+  constructor(readonly source: Source, readonly taken: Taken, readonly execute: Execute) {
+    this.isSuspect = this.mustAsk = taken.alone_ms !== undefined;
+  }
+
+  /** A crash would make it a dead letter, or a suspect. */
+  get isFragile(): boolean {
+    return Boolean(this.taken.is_last) || Boolean(this.taken.after_crash);
+  }
 
   get commits(): OwnCommits {
     return this.ownCommits ??= new OwnCommits(this.taken);
@@ -60,15 +75,58 @@ abstract class AnyHold<Taken extends TakenJob | TakenLease> {
   }
 
   /** The reports, in JSON. */
-  abstract heartbeat(started?: false): string;
   abstract outcome(): string;
 
-  start(): void {
+  heartbeat(now: number, start?: Report['start']): string {
+    this.isPromising = this.mustAsk && !start;
+    this.isPromised &&= this.isPromising;
+    const started = this.isPromising ? false : undefined;
+    return encodeReport({ lease: this.taken.lease, outcome: 'extend', start, started, ...this.news(now) });
+  }
+
+  /** The heartbeat's other fields. The server applies one with news at once, so they are sent only until it has. */
+  protected abstract news(now: number): Partial<Report>;
+
+  /** A promise not to start costs two writes, and saves an attempt in a crash. */
+  shouldPromise(now: number): boolean {
+    return this.isFragile || now > this.takenAt + this.taken.heartbeat_ms / 2;
+  }
+
+  renew(duration: number, sentAt: number, now: number): void {
+    this.renewedAt = sentAt;
+    this.expiresAt = sentAt + duration;
+    this.usableUntil = this.expiresAt - Math.max(this.expiresAt - now, 0) / 10;
+  }
+
+  noteHeld({ lease_ms: duration, start }: Answer, sentAt: number): void {
+    if (start) this.isSuspect = this.mustAsk = false;
+    if (duration === undefined) return;
+    this.renew(duration, sentAt, performance.now());
+    this.isPromised = this.isPromising;
+    // It is neither locked nor gone, so the transaction that completed it has rolled back.
+    if (this.completedAt < sentAt) this.maybeCompleted = false;
+  }
+
+  /** The server may have cut the lease. */
+  noteFailedCall(): void {
+    this.maybeReported ||= this.hasSentOutcome;
+    this.mustAsk ||= this.phase === 'waiting' || this.phase === 'seated';
+  }
+
+  /** If it is not surely still this worker's, the server is asked. */
+  mayStart(now: number): boolean {
+    this.mustAsk ||= now > this.expiresAt - this.taken.heartbeat_ms;
+    return this.isLost || !this.mustAsk;
+  }
+
+  start(now: number): void {
     this.phase = 'running';
+    this.startedAt = now;
   }
 
   end(): void {
     this.phase = 'ended';
+    this.isSuspect = this.mustAsk = this.isPromised = false;
   }
 
   /** Tells the handler that it is no longer its own. */
@@ -89,50 +147,42 @@ abstract class AnyHold<Taken extends TakenJob | TakenLease> {
   }
 }
 
-export class JobHold extends AnyHold<TakenJob> {
+export class JobLease extends AnyLease<TakenJob> {
   /** Its handler has unwound in order to wait, so the job may be delivered again at any moment. */
   isWaiting = false;
-  private readonly takenAt = performance.now();
-  /** Only if the server is to be told. */
-  private startedAt?: number;
-  private endedAt?: number;
+  /** In microseconds. */
+  private runTime?: number;
   /** The handler's last, the one that heartbeats carry until one is answered, and the one in the last heartbeat. */
   private progress?: Progress;
   private dueProgress?: Progress;
   private sentProgress?: Progress;
   private progressTimer?: NodeJS.Timeout;
 
-  /** A test helper has no `pace`, and reports no progress or run time. */
-  constructor(source: Source, taken: TakenJob, execute: Execute, private readonly pace?: Pace) {
+  /** A test helper has no `holder`, and reports no progress. */
+  constructor(source: Source, taken: TakenJob, execute: Execute, private readonly holder?: Holder) {
     super(source, taken, execute);
-  }
-
-  override start(): void {
-    super.start();
-    const now = performance.now();
-    if (this.pace && now - this.takenAt >= NOTABLE_WAIT) this.startedAt = now;
   }
 
   override end(): void {
     super.end();
     clearTimeout(this.progressTimer);
-    if (this.startedAt !== undefined) this.endedAt = performance.now();
+    if (this.startedAt !== undefined) this.runTime = Math.round((performance.now() - this.startedAt) * 1000);
   }
 
   noteProgress(progress: Progress): void {
-    const { pace, progress: last } = this;
-    if (!pace || this.phase !== 'running') return;
+    const { holder, progress: last } = this;
+    if (!holder || this.phase !== 'running') return;
     if (progress.done === last?.done && progress.total === last.total && progress.text === last.text) return;
     this.progress = progress;
     this.progressTimer ??= setTimeout(() => {
       this.progressTimer = undefined;
       this.dueProgress = this.progress;
-      pace.hurry(this);
-    }, pace.interval);
+      holder.hurry(0);
+    }, holder.progressInterval);
   }
 
-  /** The last heartbeat has arrived. */
-  noteHeld(): void {
+  override noteHeld(answer: Answer, sentAt: number): void {
+    super.noteHeld(answer, sentAt);
     if (this.dueProgress === this.sentProgress) this.dueProgress = undefined;
   }
 
@@ -140,11 +190,9 @@ export class JobHold extends AnyHold<TakenJob> {
     return decode(this.taken.message, this.taken.payload);
   }
 
-  heartbeat(started?: false): string {
-    const { id, lease } = this.taken;
+  protected news(): Partial<Report> {
     this.sentProgress = this.dueProgress;
-    const progress = this.dueProgress && progressJson(this.dueProgress);
-    return encodeReport({ id, lease, outcome: 'extend', started, progress, ran_us: this.runTime });
+    return { id: this.taken.id, progress: this.dueProgress && progressJson(this.dueProgress) };
   }
 
   outcome(): string {
@@ -156,18 +204,17 @@ export class JobHold extends AnyHold<TakenJob> {
     // The usual report has nothing to escape, and this is several times faster.
     return `{"id":"${id}","lease":"${lease}","outcome":"complete"${ran === undefined ? '' : `,"ran_us":${ran}`}}`;
   }
-
-  /** In microseconds. */
-  private get runTime(): number | undefined {
-    return this.startedAt && Math.round(((this.endedAt ?? performance.now()) - this.startedAt) * 1000);
-  }
 }
 
-export class LeaseHold extends AnyHold<TakenLease> {
+export class PartitionLease extends AnyLease<TakenPartition> {
   /** How many of its messages are completed. The verdict is on the next one, if there is one. */
   done = 0;
   /** How many the handler has acknowledged in transactions of its own, which may or may not commit. */
   acknowledged = 0;
+  /** `done` as the server has it, and as the last heartbeat had it. */
+  private recorded = 0;
+  private sent = 0;
+  private recordedAt = 0;
   private readonly originals: (string | undefined)[] = [];
 
   get length(): number {
@@ -204,10 +251,17 @@ export class LeaseHold extends AnyHold<TakenLease> {
     if (isRolledBack) throw new QueenError('its handler has acknowledged it in a transaction that did not commit');
   }
 
-  /** Also completes the messages that are done, so that they do not wait for a slow one. */
-  heartbeat(started?: false): string {
-    const { committed, offset } = this;
-    return encodeReport({ lease: this.taken.lease, outcome: 'extend', offset, started, committed });
+  override noteHeld(answer: Answer, sentAt: number): void {
+    super.noteHeld(answer, sentAt);
+    this.recorded = this.sent;
+  }
+
+  /** Completes the messages that are done, so that they do not wait for a slow one. */
+  protected news(now: number): Partial<Report> {
+    const isDue = this.done > this.recorded && now > Math.max(this.takenAt, this.recordedAt) + OFFSET_INTERVAL;
+    this.sent = isDue ? this.done : this.recorded;
+    if (isDue) this.recordedAt = now;
+    return { offset: isDue ? this.offset : undefined, committed: this.committed };
   }
 
   outcome(): string {
@@ -216,15 +270,10 @@ export class LeaseHold extends AnyHold<TakenLease> {
   }
 }
 
-export type Hold = JobHold | LeaseHold;
+export type Lease = JobLease | PartitionLease;
 
-/** The time at which this part of the lease has passed, on the clock of `performance.now`. */
-export function leaseUsedAt(hold: Hold, part: number): number {
-  return hold.renewedAt + hold.taken.lease_ms * part;
-}
-
-export function nameOf(hold: Hold): string {
-  const queue = `queue ${JSON.stringify(hold.source.queue)}`;
-  if (hold instanceof JobHold) return `job ${hold.taken.id} of ${queue}`;
-  return `offset ${hold.offset} in partition ${JSON.stringify(hold.taken.partition)} of ${queue}`;
+export function nameOf(lease: Lease): string {
+  const queue = `queue ${JSON.stringify(lease.source.queue)}`;
+  if (lease instanceof JobLease) return `job ${lease.taken.id} of ${queue}`;
+  return `offset ${lease.offset} in partition ${JSON.stringify(lease.taken.partition)} of ${queue}`;
 }
