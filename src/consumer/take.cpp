@@ -125,8 +125,14 @@ take_from(Laps *laps, SetMember *member, int64 share)
 	const WorkerDeliveries before = take->deliveries;
 	StringInfo text = &before.out->text;
 	const int length = text->len;
+	const bool is_own_transaction = !IsTransactionBlock();
 	bool has_more = false;
-	ErrorData *error = try_in_subtransaction([&] { has_more = take_share(take, member, share); });
+	ErrorData *error = try_in_subtransaction([&] {
+		has_more = take_share(take, member, share);
+		/* users' triggers on our tables are deferred */
+		if (is_own_transaction)
+			AfterTriggerSetState(makeNode(ConstraintsSetStmt));
+	});
 
 	if (error == nullptr)
 		return has_more;
@@ -144,15 +150,15 @@ bool
 may_have_work(WorkerTake *take, SetMember *member)
 {
 	/* shared memory learns only at the commit that a partition, or a place under a limit, is free */
-	const bool has_ended = std::ranges::binary_search(take->reported.queues, member->queue_id);
+	const auto has_ended = [&] { return std::ranges::binary_search(take->reported.queues, member->queue_id); };
 
-	if (has_ended && member->problem == MemberProblem::none && member->known != Known::nothing)
+	if (has_ended() && member->problem == MemberProblem::none && member->known != Known::nothing)
 		return member->work_log != 0 || member->group_id != 0;
 	/* a take is no dearer than a look */
 	if (member->work_log != 0 && member->problem == MemberProblem::none && member->known != Known::nothing)
 		return !member_is_idle(take->set, member);
 	MemoryContextReset(CurrentMemoryContext);
-	return (member_is_ready(take->set, member) || (has_ended && member->group_id != 0)) &&
+	return (member_is_ready(take->set, member) || (has_ended() && (member->group_id != 0 || member->work_log != 0))) &&
 		   member->problem == MemberProblem::none;
 }
 

@@ -1,5 +1,6 @@
 """The workers under test: what each needs, how it is started, and what it cannot do."""
 import os
+import shlex
 import shutil
 import subprocess
 import uuid
@@ -31,12 +32,16 @@ LACKS = {
                              "it has no chains, and handlers send on the application's connections"),
     "cron rules": dict.fromkeys(("program", *PLAIN_SQL), "rules are declared apart from the worker")
     | dict.fromkeys(CELERY, "Celery has beat"),
+    "a separate broker": dict.fromkeys(("program", *PLAIN_SQL), "it sends in SQL, whose transaction has one database")
+    | dict.fromkeys(NODE, "it sends on the connection that it is given, and watches no other"),
     "one broker connection": dict.fromkeys(GREENLETS, "under this pool, Celery opens another for its remote control"),
     "a blocked log": dict.fromkeys(GREENLETS, "a write that blocks stops all greenlets, as any blocking code does"),
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
     "ending work early": dict.fromkeys(("celery_threads", "celery_solo"), "this pool of Celery's waits for its tasks"),
-    "a witness": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
+    "a witness": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker")
+    | {"program": "no handler can keep it from calling"},
+    "blocking handlers": dict.fromkeys(("program", "celery", "celery_prefork"), "they run in other processes"),
     "a version check": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "being quiet": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "abandoning a handler": {"celery_solo": "the task runs in the worker's main thread"},
@@ -52,6 +57,7 @@ class Settings(NamedTuple):
     extra_queue: str = "defaults"   # a work queue without options of the operator's
     port: int | None = None         # in place of the trial's
     rules: str = ""                 # the names of its cron rules
+    application: str = ""           # in place of the library's default name
     version: Version = CURRENT
     untuned: bool = False           # with the worker's own defaults, and on two work queues
     program_slots: int = 0          # of an untuned `queen work`, which by default has one
@@ -67,7 +73,7 @@ class Settings(NamedTuple):
         return self.tuning("--concurrency", self.concurrency, "--stop-timeout", self.stop_timeout)
 
     def variables(self) -> dict[str, str]:
-        return {"QUEUES": ",".join(self.work_queues), "RULES": self.rules,
+        return {"QUEUES": ",".join(self.work_queues), "RULES": self.rules, "APPLICATION": self.application,
                 **dict(zip(("CONCURRENCY", "STOP_TIMEOUT"), self.tuning(self.concurrency, self.stop_timeout)))}
 
 
@@ -276,6 +282,20 @@ class Php(Subject):
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         return ["/usr/bin/php", f"{settings.version.tree()}/examples/php/worker.php", *settings.work_queues], {}
+
+
+class Command(Subject):
+    """A worker from outside this project, which takes its settings from the environment."""
+    in_debian = False
+
+    def __init__(self, command: str, lacks: list[str]) -> None:
+        super().__init__("command", command)
+        for ability in lacks:
+            LACKS[ability][self.name] = "as --lacks says"
+
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        # it runs in a directory of its own
+        return [os.path.abspath(word) if word.startswith("./") else word for word in shlex.split(self.title)], {}
 
 
 SHIPPED = ["program", "python", "django", "celery", "node", "activejob"]

@@ -2,7 +2,9 @@
 """Fails over to a standby that has each handler's lease, but only some of the handlers' commits, with each library.
 Inside tools/with_server.sh; prints "ok …" and "not ok …".
 
-run.py [--pooled] [LANGUAGE…]
+run.py [--pooled] [--synchronous] [LANGUAGE…]
+
+--synchronous  the deliveries wait for another standby than the one that is promoted, so their leases survive
 
 A handler in programs/ calls the harness before and after its first commit, and is held up at both points.
 """
@@ -14,7 +16,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -110,7 +112,7 @@ def lets_workers_in(t: Trial) -> bool:
     return subprocess.run(command, env=t.environment, capture_output=True).returncode == 0
 
 
-def finish(t: Trial) -> None:
+def finish(t: Trial, keeps_leases: bool) -> None:
     t.disconnect()
     t.wait_for("the handlers can connect", lambda: lets_workers_in(t))
     t.check(not t.sql("""SELECT 1 FROM bookings WHERE "order" LIKE 'lost%'"""), "the standby lacks the last commits")
@@ -122,8 +124,10 @@ def finish(t: Trial) -> None:
         title, expected = CASES[case]
         booked = [what for what, in t.sql('SELECT what FROM bookings WHERE "order" = %s ORDER BY id', order)]
         attempts = t.attempts([f"{order} before"]).popitem()[1]
-        # A second commit is refused, which the handler may meet as an error.
-        allowed = [["1"]] if fate == "kept" else [["1", "1"], ["1", "2"]][:len(expected)]
+        if keeps_leases:    # a second commit is refused, which the handler may meet as an error
+            allowed = [["1"]] if fate == "kept" else [["1", "1"], ["1", "2"]][:len(expected)]
+        else:               # a replay may skip the step that calls the harness
+            allowed = [["1", "1"], ["1"]] if fate == "kept" else [["1", "1"]]
         is_right = booked == expected and attempts in allowed
         t.failures += not is_right
         t.say("ok" if is_right else "not ok", f"{title} takes effect once if its commit is {fate}"
@@ -146,6 +150,24 @@ def fail_over(server: Postgres, lose: Callable[[], object]) -> None:
     server.pg_ctl("promote")
 
 
+@contextlib.contextmanager
+def synchronous_standby(server: Postgres) -> Iterator[None]:
+    def name_standby(name: str) -> None:
+        subprocess.run(["psql", "-Xqo", os.devnull, *address,
+                        "-c", f"ALTER SYSTEM SET synchronous_standby_names = '{name}'",
+                        "-c", "SELECT pg_reload_conf()"], check=True)
+
+    address = ["-h", os.environ["PGHOST"], "-p", str(server.port), "-U", "postgres"]
+    subprocess.run([AS_USER, "mkdir", wal := f"{server.data}.wal"], cwd="/", check=True)
+    receiver = subprocess.Popen([AS_USER, "pg_receivewal", *address, "-D", wal, "--synchronous"], cwd="/")
+    name_standby("pg_receivewal")
+    try:
+        yield
+    finally:
+        name_standby("")
+        receiver.kill()
+
+
 def main() -> None:
     def interrupt(*_: object) -> None:
         for trial in trials:
@@ -158,6 +180,7 @@ def main() -> None:
 
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--pooled", action="store_true")
+    parser.add_argument("--synchronous", action="store_true")
     parser.add_argument("languages", nargs="*", default=list(LANGUAGES))
     arguments = parser.parse_args()
     if {*arguments.languages} - {*LANGUAGES} or "QUEEN_SERVER_DATA" not in os.environ:
@@ -175,11 +198,12 @@ def main() -> None:
             port = pooler.port
         for subject in available(arguments.languages, LANGUAGES):
             trials.append(Trial(subject, Path(directory), server.port, port))
-            trials[-1].scenario = "pooled" if arguments.pooled else ""
+            trials[-1].scenario = " ".join(flag for flag in ("pooled", "synchronous") if getattr(arguments, flag))
             cleanup.callback(trials[-1].close)
-        each(begin)
+        with synchronous_standby(server) if arguments.synchronous else contextlib.nullcontext():
+            each(begin)
         fail_over(server, lambda: each(lambda t: commit(t, "lost")))
-        each(finish)
+        each(lambda t: finish(t, arguments.synchronous))
     sys.exit(any(trial.failures for trial in trials))
 
 
