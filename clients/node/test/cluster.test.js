@@ -317,11 +317,12 @@ test('last attempts run alone, whatever their nodes', async (t) => {
     await column(asShop(ports[node]),
       "SELECT queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue($1)", queue);
   }
-  await clusterWorker(t, { timing: { slow: HOUR, putOff: 50 } }).work(queue, async () => {
-    seen.push(await column(asShop(), "SELECT attempts FROM queen_cluster.list_jobs($1, 'running')", queue));
-  }).run({ burst: true });
-  assert.deepEqual(seen[0], [2]);
-  assert.equal(seen.length, 2);
+  await clusterWorker(t, { timing: { slow: HOUR } }).work(queue, async () => {
+    seen.push('start');
+    const completed = await column(asShop(), "SELECT 1 FROM queen_cluster.list_jobs($1, 'completed')", queue);
+    seen.push(completed.length);
+  }, { queueOptions }).run({ burst: true });
+  assert.deepEqual(seen, ['start', 0, 'start', 1]);
 });
 
 test('the command works on all nodes, and a producer lets its process end', async () => {
@@ -530,7 +531,7 @@ test('a take that hangs holds up neither the other nodes nor a stop, and keeps t
     await until(() => started[1]);
   });
   // On a slow machine, another statement may have hung in place of the take.
-  await until(() => !loop.server.isStalled && loop.server.taking === 0);
+  await until(() => !loop.server.isStalled && !loop.reserved);
   assert.deepEqual(started.map(({ node }) => node.number), [1, 0]);
   started[1].end();
   await until(() => started[2]);
@@ -543,7 +544,7 @@ test('a take that hangs holds up neither the other nodes nor a stop, and keeps t
 });
 
 for (const [node, how] of [[0, 'a new connection'], [1, 'a list of hosts'], [0, 'a moving address']]) {
-  test(`a job that runs during a failover with ${how} is completed on the new primary`, async (t) => {
+  test(`a job that runs during a failover with ${how} runs again on the new primary, in the same attempt`, async (t) => {
     const primary = `site.servers[${ports[node] - 5432}]`;
     const standby = await site(`${primary}.backup(standby=True)`);
     await site('site.servers[-1].start()');

@@ -37,7 +37,7 @@ test('a worker shows who it is, until it stops', async (t) => {
 test('a worker is not ready while a statement is overdue', async (t) => {
   const [health, proxy, queue] = [await checkHealth(t), await createProxy(t), await workQueue()];
   const [frozen, release] = [gate(), gate()];
-  const timing = { heartbeat: 20, silence: 20, late: 40, deadline: Infinity };
+  const timing = { shortWait: 20, watch: 20, late: 40, deadline: Infinity };
   const worker = createWorker(t, { connection: proxy.connection, timing });
   await worker.work(queue, () => proxy.freeze() ?? frozen.open() ?? release).start();
   await queen.enqueue(queue, 1);

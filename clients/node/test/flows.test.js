@@ -84,7 +84,7 @@ test('steps and waits need only the consumer right, use no attempt, and are no f
 test('many parents add their children once, and see a dead one', async (t) => {
   const [parents, children] = [await workQueue(), unique()];
   let runs = 0;
-  await createWorker(t, { timing: { heartbeat: 20 } })
+  await createWorker(t, { timing: { shortWait: 20 } })
     .work(children, (job) => ++runs && (job.message === 1 ? job.fail('no') : job.message))
     .work(parents, async (job) => {
       assert.deepEqual(await job.children('none', []), []);

@@ -3,10 +3,11 @@ const assert = require('node:assert/strict');
 const { AsyncLocalStorage } = require('node:async_hooks');
 const { test } = require('node:test');
 const {
-  aborted, block, createWorker, expire, gate, intercept, logQueue, queen, range, reaches, rows, until, workQueue,
+  aborted, beating, beatingLog, block, createWorker, expire, gate, intercept, logQueue, queen, range, reaches, rows,
+  until, workQueue,
 } = require('./support');
 
-const timing = { heartbeat: 50, putOff: 50 };
+const timing = { putOff: 50 };
 const isPutOff = async (queue, id) => /still running/.test((await queen.getJob(queue, id)).lastError);
 
 test("each handler starts in the context of the worker's start, whatever others have entered", async (t) => {
@@ -34,7 +35,8 @@ test('the outcome of a handler that blocks is sent before the next one starts', 
 });
 
 test('handlers that ignore a cancellation, a lost lease or a time limit lose their slots', async (t) => {
-  const [queue, log, limited] = [await workQueue(), await logQueue(), await logQueue({ time_limit: '1 s' })];
+  const [queue, log] = [await workQueue(beating), await logQueue(beatingLog)];
+  const limited = await logQueue({ time_limit: '1 s' });
   const [other, release, signals] = [await workQueue(), gate(), []];
   const hang = ({ signal }) => signals.push(signal) && release;
   const ids = await queen.enqueueMany(queue, range(2));
@@ -53,7 +55,7 @@ test('handlers that ignore a cancellation, a lost lease or a time limit lose the
 
 for (const [why, options] of [['has lost its lease', {}], ['ignores its timeout', { timeout: 1 }]]) {
   test(`a job does not start beside its own handler, which ${why}`, async (t) => {
-    const [queue, release, attempts] = [await workQueue({ retry_delay: 0 }), gate(), []];
+    const [queue, release, attempts] = [await workQueue({ ...beating, retry_delay: 0 }), gate(), []];
     const id = await queen.enqueue(queue, 1);
     await createWorker(t, { timing }).work(queue, (job) => attempts.push(job.attempt) && release, options).start();
     await until(() => attempts.length);
@@ -66,7 +68,7 @@ for (const [why, options] of [['has lost its lease', {}], ['ignores its timeout'
 }
 
 test('a job whose handler never ends after its timeout, or a lost lease, still gets its next attempt', async (t) => {
-  const [limited, queue, started] = [await workQueue({ retry_delay: 0 }), await workQueue(), gate()];
+  const [limited, queue, started] = [await workQueue({ retry_delay: 0 }), await workQueue(beating), gate()];
   const ids = [await queen.enqueue(limited, 1), await queen.enqueue(queue, 1)];
   const hangOnce = ({ attempt }) => attempt === 1 && gate();
   await createWorker(t, { timing: { ...timing, straggler: 1 } })
@@ -83,7 +85,7 @@ test('a job that has been through crashes waits for the other handlers, and then
   await take();
   await expire(suspect);
   await take();
-  intercept(t, (send, { values }) => send().finally(() => values.includes('"started":false') && parked.open()));
+  intercept(t, (send, { values }) => (values.includes('"start":"alone"') && parked.open()) || send());
   const ids = [await queen.enqueue(other, 'before')];
   await createWorker(t).work(other, () => release)
     .work(queue, () => Promise.all(ids.map(async (id) => (await queen.getJob(other, id)).state))).start();

@@ -120,17 +120,16 @@ test('while a queue is at its concurrency the worker sleeps, and it then waits f
   const id = await queen.enqueue(capped, 1);
   const worker = createWorker(t);
   await worker.work(capped, () => release, { concurrency: 1 }).work(other, () => {}).start();
-  const { waiter } = worker.loop.server;
-  await until(async () => waiter.watched?.size === 1 && await isWaiting(worker));
+  await reaches(capped, id, 'running');
+  await until(() => isWaiting(worker));
   await reaches(other, await queen.enqueue(other, 1), 'completed');
-  await until(async () => waiter.watched?.size === 1 && await isWaiting(worker));
+  await until(() => isWaiting(worker));
   const pids = async () => (await sessions(worker)).map(({ pid }) => pid).sort();
   const before = await pids();
   release.open();
   await reaches(capped, id, 'completed');
   await reaches(capped, await queen.enqueue(capped, 2), 'completed');
-  await until(() => waiter.watched?.size === 2);
-  assert.deepEqual(await pids(), before);
+  assert.deepEqual((await pids()).filter((pid) => before.includes(pid)), before);
   assert.doesNotMatch(worker.lines.join(), /trying again/);
 });
 
@@ -163,7 +162,7 @@ test('a backlog does not starve the other queues', async (t) => {
   await reaches(quiet, await queen.enqueue(quiet, 1), 'completed');
 });
 
-test('a worker on many queues, whatever their names, waits on one of its two connections', async (t) => {
+test('a worker on many queues, whatever their names, waits on one connection', async (t) => {
   const queues = [...range(6).map(() => unique()), 'NULL', unique('a "b", {c} \\'), unique('👑'), unique(' ')];
   const seen = new Set();
   const worker = createWorker(t);
@@ -174,7 +173,7 @@ test('a worker on many queues, whatever their names, waits on one of its two con
     await queen.enqueue(queue, 1);
     await until(() => seen.has(queue));
   }
-  assert.equal((await sessions(worker)).length, 2);
+  assert.equal((await sessions(worker)).filter(({ query }) => query.includes('worker_wait')).length, 1);
 });
 
 test('thousands of jobs each run once among several workers', async (t) => {

@@ -2,8 +2,8 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
 const {
-  aborted, changeRights, column, createRole, createWorker, gate, inTransaction, lag, logQueue, queen, range, reaches,
-  rows, unique, until, value, workQueue,
+  aborted, beatingLog, changeRights, column, createRole, createWorker, gate, inTransaction, lag, logQueue, queen, range,
+  reaches, rows, unique, until, value, workQueue,
 } = require('./support');
 
 const drained = (queue, group) => until(async () => await lag(queue, group) === 0);
@@ -155,11 +155,11 @@ test('after ack(tx), only that commit completes a message', async (t) => {
 });
 
 test('a handler that has lost its lease is told, and the worker starts no other in its partition', async (t) => {
-  const [queue, jobs] = [await logQueue(), await workQueue()];
+  const [queue, jobs] = [await logQueue(beatingLog), await workQueue()];
   const [started, told, release] = [gate(), gate(), gate()];
   const events = [];
   await queen.pushMany(queue, ['skipped', 'next']);
-  const worker = createWorker(t, { timing: { heartbeat: 50 } });
+  const worker = createWorker(t);
   await worker.work(jobs, () => {}).consume(queue, async ({ message, signal }) => {
     events.push(`${message} starts`);
     if (message !== 'skipped') return;

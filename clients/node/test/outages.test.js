@@ -5,18 +5,17 @@ const { Queen } = require('pg-queen');
 const { sql } = require('../dist/sql/statement');
 const { Connection } = require('../dist/worker/connection');
 const {
-  aborted, block, changeRights, createProxy, createRole, createWorker, deliveriesOf, expire, gate, inTransaction,
-  intercept, isWaiting, lag, logQueue, queen, range, reaches, rows, sessions, shown, unique, until, value, workQueue,
+  aborted, beating, beatingLog, block, changeRights, createProxy, createRole, createWorker, deliveriesOf, expire, gate,
+  inTransaction, intercept, isWaiting, lag, logQueue, queen, range, reaches, rows, sessions, shown, unique, until,
+  value, workQueue,
 } = require('./support');
 
-const timing = { heartbeat: 50 };
-
 test('heartbeats extend the leases of jobs and of logs', async (t) => {
-  const [queue, log] = [await workQueue(), await logQueue()];
+  const [queue, log] = [await workQueue(beating), await logQueue(beatingLog)];
   const release = gate();
   const id = await queen.enqueue(queue, 1);
   await queen.push(log, 1, { partition: log });
-  await createWorker(t, { timing }).work(queue, () => release).consume(log, () => release).start();
+  await createWorker(t).work(queue, () => release).consume(log, () => release).start();
   const ends = () => Promise.all([
     value('SELECT visible_until FROM queen.get_job($1, $2)', queue, id),
     value(`SELECT max(lease_until) FROM queen.log_cursors JOIN queen.log_partitions USING (partition_id)
@@ -29,9 +28,9 @@ test('heartbeats extend the leases of jobs and of logs', async (t) => {
 });
 
 test('a cancellation fires the signal of its job, but not of its batch', async (t) => {
-  const queue = await workQueue();
+  const queue = await workQueue(beating);
   const [cancelled, kept] = await queen.enqueueMany(queue, [1, 2]);
-  await createWorker(t, { timing }).workBatch(queue, async ([first, second], signal) => {
+  await createWorker(t).workBatch(queue, async ([first, second], signal) => {
     await queen.cancelJob(queue, first.id);
     await aborted(first.signal);
     second.setResult([first.signal.reason.kind, second.signal.aborted, signal.aborted]);
@@ -41,10 +40,10 @@ test('a cancellation fires the signal of its job, but not of its batch', async (
 });
 
 test('a job whose completion was rolled back still learns of its cancellation', async (t) => {
-  const queue = await workQueue();
+  const queue = await workQueue(beating);
   const told = gate();
   const deadline = (job) => value('SELECT visible_until::text FROM queen.get_job($1, $2)', queue, job.id);
-  await createWorker(t, { timing }).work(queue, async (job) => {
+  await createWorker(t).work(queue, async (job) => {
     await inTransaction((client) => job.complete(client), 'ROLLBACK');
     // The first of these heartbeats may have been sent before the rollback.
     for (let i = 0; i < 2; i++) {
@@ -60,10 +59,10 @@ test('a job whose completion was rolled back still learns of its cancellation', 
 });
 
 test('a large batch that its transaction has locked holds up no heartbeat and no other job', async (t) => {
-  const [locked, other] = [await workQueue(), await workQueue()];
+  const [locked, other] = [await workQueue(), await workQueue(beating)];
   const [isLocked, release] = [gate(), gate()];
   const ids = await queen.enqueueMany(locked, range(400));
-  const worker = createWorker(t, { timing }).workBatch(locked, (jobs) => inTransaction(async (client) => {
+  const worker = createWorker(t).workBatch(locked, (jobs) => inTransaction(async (client) => {
     for (const job of jobs) await job.complete(client);
     isLocked.open();
     await release;
@@ -82,11 +81,11 @@ test('a large batch that its transaction has locked holds up no heartbeat and no
 });
 
 test('the messages before a slow one are recorded meanwhile', async (t) => {
-  const queue = await logQueue();
+  const queue = await logQueue(beatingLog);
   const release = gate();
   await queen.pushMany(queue, range(7));
   // The leases grow from one message to two and four, so this one is in the middle of the last.
-  await createWorker(t, { concurrency: 1, timing }).consume(queue, ({ message }) => message === 5 && release).start();
+  await createWorker(t, { concurrency: 1 }).consume(queue, ({ message }) => message === 5 && release).start();
   await until(async () => await lag(queue) === 2);
   release.open();
   await until(async () => await lag(queue) === 0);
@@ -102,15 +101,13 @@ test('a handler that blocks the event loop for longer than its lease uses up its
   await until(() => value('SELECT count(*) = 1 FROM queen.search_dead($1)', queue));
 });
 
-test('a connection that hangs is replaced when a lease is in danger', async (t) => {
-  const queue = await workQueue({ visibility_timeout: '1 s', worker_timeout: 0, max_delivery_attempts: 1000 });
-  const proxy = await createProxy(t);
-  const worker = createWorker(t, { connection: proxy.connection, timing: { silence: 300 } });
-  await worker.work(queue, ({ attempt, message }) => { if (attempt * message === 1) proxy.freeze(); }).start();
-  await queen.enqueue(queue, 1);
-  const line = await until(() => worker.lines.find((text) => text.includes('has not answered')));
-  assert.ok(Number(/for ([\d.]+) s/.exec(line)[1]) < 2, line);
-  await reaches(queue, await queen.enqueue(queue, 2), 'completed');
+test('a connection that hangs is replaced after its deadline', async (t) => {
+  const [queue, proxy] = [await workQueue(), await createProxy(t)];
+  const timing = { shortWait: 100, longWait: 100, watch: 100, deadline: 1000 };
+  const worker = createWorker(t, { connection: proxy.connection, timing });
+  await worker.work(queue, () => proxy.freeze()).start();
+  assert.equal((await reaches(queue, await queen.enqueue(queue, 1), 'completed')).attempts, 1);
+  assert.match(worker.lines.join(), /has not answered/);
   await worker.stop();
 });
 
@@ -132,8 +129,8 @@ test("the settings of the application's pool do not end a worker's statements", 
   await reaches(queue, await queen.enqueue(queue, 1), 'completed');
 });
 
-for (const call of ['take', 'wait']) {
-  test(`a job that is lost with the answer to a ${call} comes back without using an attempt`, async (t) => {
+for (const how of ['takes at once', 'has slept']) {
+  test(`a job that is lost with the answer to a call that ${how} uses no attempt`, async (t) => {
     const queue = await workQueue({ max_delivery_attempts: 1 });
     let broken;
     intercept(t, async (send, statement) => {
@@ -143,11 +140,11 @@ for (const call of ['take', 'wait']) {
       throw new Error('Connection terminated unexpectedly');
     });
     const worker = createWorker(t).work(queue, () => {});
-    if (call === 'wait') await worker.start().then(() => until(() => isWaiting(worker)));
+    if (how === 'has slept') await worker.start().then(() => until(() => isWaiting(worker)));
     const id = await queen.enqueue(queue, 1);
-    if (call === 'take') await worker.start();
+    if (how === 'takes at once') await worker.start();
     await reaches(queue, id, 'completed');
-    assert.equal(broken, call);
+    assert.equal(broken, 'wait');
   });
 }
 
@@ -165,12 +162,18 @@ test('a job whose take was answered after its lease does not start', async (t) =
   assert.deepEqual(attempts, [2]);
 });
 
+/** As for a worker without a witness, which rests inside its calls. */
+const asPooled = ({ rows: [{ result }] }) => (
+  { rows: [{ result: JSON.stringify({ ...JSON.parse(result), pooled: true, needs_witness: true, again_ms: 0 }) }] });
+
 test('a full worker waits, too, and behind a pooler before its handler starts', async (t) => {
+  process.env.QUEEN_WITNESS = 'off';
+  t.after(() => delete process.env.QUEEN_WITNESS);
   let [waits, isPooled] = [0];
   intercept(t, async (send, { call }) => {
     waits += call === 'wait';
     const answer = await send().finally(() => { waits -= call === 'wait'; });
-    return isPooled ? { rows: [{ result: answer.rows[0].result.replace('{', '{"pooled":true,') }] } : answer;
+    return isPooled ? asPooled(answer) : answer;
   });
   for (isPooled of [true, false]) {
     const queue = await workQueue();
@@ -191,7 +194,7 @@ test('a worker that is asked for a witness starts one with its own settings', as
   const worker = createWorker(t, { connection: { ssl: null } }).work(queue, () => {});
   await worker.start();
   await reaches(queue, await queen.enqueue(queue, 1), 'completed');
-  await until(async () => (await sessions(worker)).length === 3);
+  await until(async () => (await sessions(worker)).length === (worker.loop.server.connections[1].isConnected ? 3 : 2));
   await worker.stop();
   await until(async () => (await sessions(worker)).length === 0);
 });

@@ -149,6 +149,6 @@ test("a lost lease fires its message's signal, and the other partitions are comp
     await rows("SELECT queen.skip($1, 'default', $2)", queue, batch[1].partition);
     await aborted(batch[1].signal);
     told.push(signal.aborted, ...batch.map((message) => message.signal.aborted));
-  }, {}, { timing: { heartbeat: 50 } });
+  });
   assert.deepEqual([told, await lag(queue)], [[false, false, true, false], 0]);
 });

@@ -4,11 +4,9 @@ const { once } = require('node:events');
 const { test } = require('node:test');
 const { setImmediate: nextTurn } = require('node:timers/promises');
 const { Worker } = require('pg-queen');
-const { JobHold } = require('../dist/worker/hold');
-const { Prefetch } = require('../dist/worker/prefetch');
 const {
-  column, countJobs, createProxy, createRole, createWorker, expire, gate, intercept, logQueue, queen, range, reaches,
-  rows, until, value, workQueue,
+  beating, column, countJobs, createProxy, createRole, createWorker, expire, gate, intercept, logQueue, queen, range,
+  reaches, rows, until, value, workQueue,
 } = require('./support');
 
 const inFlight = (queue) => countJobs(queue, 'running, retrying');
@@ -21,9 +19,10 @@ function watchParked(t) {
   const parked = new Set();
   intercept(t, async (send, { values }) => {
     const answer = await send();
-    for (const [, id, isParked] of values.matchAll(/"id":"([^"]+)"[^}]*"extend"(,"started":false)?/g)) {
-      parked[isParked ? 'add' : 'delete'](id);
-    }
+    const { answers } = JSON.parse(answer.rows[0].result);
+    JSON.parse(/\[\{"(id|lease)".*?\}\]/.exec(values)?.[0] ?? '[]').forEach(({ id, start, started }, i) => {
+      if (answers[i].lease_ms) parked[started === false || (start && !answers[i].start) ? 'add' : 'delete'](id);
+    });
     return answer;
   });
   return parked;
@@ -31,7 +30,7 @@ function watchParked(t) {
 
 /** A worker with one slot, whose first job waits for `release` while the others are prefetched. */
 async function heldUp(t, count, { prefetch = 10, ...options } = {}) {
-  const [queue, release, seen, parked] = [await workQueue(), gate(), [], watchParked(t)];
+  const [queue, release, seen, parked] = [await workQueue(beating), gate(), [], watchParked(t)];
   const ids = await queen.enqueueMany(queue, range(count));
   const worker = createWorker(t, { concurrency: 1, prefetch, ...options });
   await worker.work(queue, ({ message }) => seen.push(message) && release).start();
@@ -49,17 +48,18 @@ test('prefetch is an integer from 0 to 10000', async () => {
 test('a backlog is taken and reported in batches, in order and within the concurrency', async (t) => {
   const [queue, seen, user] = [await workQueue(), [], await createRole('consumer')];
   await queen.enqueueMany(queue, range(1000));
-  let [statements, running, most, answered] = [0, 0, 0];
-  intercept(t, (send, { call, values }) => {
-    statements += call === 'take' || values.includes('"complete"');
-    return call === 'wait' ? send() : answered = send();
+  let [statements, running, most] = [0, 0, 0];
+  // However slow the machine is, no outcome becomes due, and no job has waited for long.
+  intercept(t, (send, { values }) => {
+    statements += values.includes('"complete"');
+    return send().then(({ rows: [{ result }] }) => (
+      { rows: [{ result: result.replace(/("(?:report|heartbeat)_ms": ?)\d+/g, (_, name) => `${name}1000000`) }] }));
   });
-  const timing = { review: Infinity, gather: Infinity };
+  const timing = { stretch: Infinity };
   await createWorker(t, { concurrency: 3, prefetch: 200, timing, connection: { user } }).work(queue, async (job) => {
     seen.push(job.message);
     most = Math.max(most, ++running);
-    // A slow server would make batches by itself.
-    await nextTurn().then(() => answered);
+    await nextTurn();
     running--;
   }).run({ burst: true });
   assert.deepEqual([seen.length, misplaced(seen), most, await left(queue)], [1000, [], 3, 0]);
@@ -69,7 +69,7 @@ test('a backlog is taken and reported in batches, in order and within the concur
 test('jobs start in order even if the worker holds them back for its own work', async (t) => {
   const [queue, seen] = [await workQueue(), []];
   await queen.enqueueMany(queue, range(400));
-  const worker = createWorker(t, { concurrency: 5, prefetch: 400, timing: { review: Infinity } });
+  const worker = createWorker(t, { concurrency: 5, prefetch: 400 });
   let seed = 1;
   const draw = (below) => (seed = seed * 48271 % 0x7fffffff) % below;
   Object.defineProperty(worker.settings.timing, 'stretch', { get: () => (draw(4) ? Infinity : -1) });
@@ -78,20 +78,6 @@ test('jobs start in order even if the worker holds them back for its own work', 
     while (draw(3)) await nextTurn();
   }).run({ burst: true });
   assert.deepEqual([seen.length, misplaced(seen)], [400, []]);
-});
-
-test('jobs that are about to start are not parked, and fast handlers get no more than those', () => {
-  const [prefetch, parked] = [new Prefetch(1000, { review: Infinity }), new Set()];
-  const source = { load: { occupied: 0 } };
-  const leases = { park: (holds) => parked.add(holds), confirm: (holds) => parked.delete(holds) };
-  const runs = range(100).map(() => ({ source, holds: [new JobHold(source, { priority: 'medium' })] }));
-  for (const run of runs) prefetch.add(run, leases);
-  const afterStarts = (count) => {
-    for (const run of runs.splice(0, count)) prefetch.delete(run);
-    prefetch.review();
-    return [parked.size, prefetch.slotsFor(source)];
-  };
-  assert.deepEqual([afterStarts(10), afterStarts(0)], [[50, 0], [90, 910]]);
 });
 
 test('a stop gives prefetched jobs back at once, without using an attempt', async (t) => {
@@ -146,30 +132,12 @@ test('jobs with a single attempt survive the crash of a worker that has only pre
   assert.deepEqual(await column('SELECT message FROM queen.dequeue($1, 9) ORDER BY 1', queue), [1, 2, 3, 4]);
 });
 
-test('behind a pooler, a prefetched job starts during a wait, even while a take is under way', async (t) => {
-  const [queue, started, release, counted] = [await workQueue(), gate(), gate(), gate()];
-  let [waits, isSlow] = [0, false];
-  intercept(t, async (send, { call }) => {
-    if (call === 'take' && isSlow) await nextTurn().then(release.open).then(() => counted);
-    waits += call === 'wait';
-    const answer = await send().finally(() => { waits -= call === 'wait'; });
-    return { rows: [{ result: answer.rows[0].result.replace('{', '{"pooled":true,') }] };
-  });
-  await queen.enqueueMany(queue, range(2));
-  await createWorker(t, { concurrency: 1, prefetch: 10, timing: { review: Infinity, pause: Infinity } })
-    .work(queue, ({ message }) => (message ? counted.open(waits) : (started.open(), release))).start();
-  await started;
-  isSlow = true;
-  await queen.enqueue(queue, 2);
-  assert.equal(await counted, 1);
-});
-
 test('a suspect runs alone, after the prefetched jobs are parked', async (t) => {
   const [queue, release, seen, parked] = [await workQueue({ max_delivery_attempts: 2 }), gate(), [], watchParked(t)];
   const suspect = await queen.enqueue(queue, 'suspect');
   await rows('SELECT FROM queen.dequeue($1)', queue);
   await queen.enqueueMany(queue, range(5));
-  await createWorker(t, { concurrency: 2, prefetch: 10, timing: { review: Infinity } }).work(queue, async (job) => {
+  await createWorker(t, { concurrency: 2, prefetch: 10 }).work(queue, async (job) => {
     if (job.id !== suspect) return seen.push(job.message) && release;
     const { size } = parked;
     await value('SELECT 1');

@@ -9,13 +9,13 @@ const { createWorker, gate, intercept, pool, queen, reaches, unique, until, valu
 function watchReports(t) {
   const reports = [];
   intercept(t, (send, { values }) => {
-    reports.push(...JSON.parse(/\[\{"id".*\}\]/.exec(values)?.[0] ?? '[]'));
+    reports.push(...JSON.parse(/\[\{"(id|lease)".*\}\]/.exec(values)?.[0] ?? '[]'));
     return send();
   });
   return reports;
 }
 
-/** Returns a job whose handler waits for `release`. No heartbeat is due by itself. */
+/** Returns a job whose handler waits for `release`. */
 async function running(t) {
   const [queue, started, release] = [await workQueue(), gate(), gate()];
   const id = await queen.enqueue(queue, 1);
@@ -29,14 +29,7 @@ async function running(t) {
   return { job: await started, shows };
 }
 
-const withoutHeartbeats = (t) => intercept(t, async (send) => {
-  const answer = await send();
-  answer.rows[0].result = answer.rows[0].result.replace(/("heartbeat_ms": ?)\d+/g, (_, name) => `${name}3600000`);
-  return answer;
-});
-
 test('an early heartbeat brings the last progress to the sender', async (t) => {
-  withoutHeartbeats(t);
   const { job, shows } = await running(t);
   assert.equal((await queen.getJob(job.queue, job.id)).progress, null);
   for (let done = 1; done <= 1e6; done++) job.progress(done, 2e6, 'rows');
@@ -51,7 +44,7 @@ test('an early heartbeat brings the last progress to the sender', async (t) => {
 test('a progress is sent once, however many heartbeats follow', async (t) => {
   const [queue, reports] = [await workQueue(), watchReports(t)];
   await queen.enqueue(queue, 1);
-  await createWorker(t, { timing: { heartbeat: 10, progress: 1 } }).work(queue, (job) => until(() => {
+  await createWorker(t, { timing: { shortWait: 10, progress: 1 } }).work(queue, (job) => until(() => {
     job.progress(1, 2);
     const first = reports.findIndex(({ progress }) => progress);
     return first >= 0 && reports.length > first + 10;
@@ -72,7 +65,7 @@ test('a progress whose heartbeat has failed is sent again', async (t) => {
 test('a job that ends within the interval sends no progress', async (t) => {
   const [queue, reports] = [await workQueue(), watchReports(t)];
   await queen.enqueue(queue, 1);
-  await createWorker(t, { timing: { heartbeat: 10, progress: 3600000 } }).work(queue, (job) => until(() => {
+  await createWorker(t, { timing: { shortWait: 10, progress: 3600000 } }).work(queue, (job) => until(() => {
     job.progress(reports.length);
     return reports.length > 3;
   })).run({ burst: true });
@@ -105,7 +98,7 @@ test('getJob copes with any header queen_progress', async () => {
 async function runBehindAnother(t, reports) {
   const queue = await workQueue();
   const ids = await queen.enqueueMany(queue, [true, false]);
-  const worker = createWorker(t, { concurrency: 1, prefetch: 10, timing: { heartbeat: 10, progress: 1 } });
+  const worker = createWorker(t, { concurrency: 1, prefetch: 10, timing: { shortWait: 10, progress: 1 } });
   let firstEnd;
   await worker.work(queue, async (job) => {
     job.progress(1);

@@ -1,15 +1,13 @@
 // What a single job costs the server: how many statements, and whether they are prepared.
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { setTimeout: sleep } = require('node:timers/promises');
-const { isDeepStrictEqual } = require('node:util');
-const { Client } = require('pg');
+const { Client, Pool } = require('pg');
 const { Queen } = require('pg-queen');
 const { ownExecutor } = require('../dist/sql/prepared');
 const { sql } = require('../dist/sql/statement');
 const {
-  column, createWorker, deliveriesOf, gate, intercept, isWaiting, logQueue, queen, range, reaches, rows, unique, until,
-  workQueue,
+  column, createWorker, deliveriesOf, gate, intercept, isWaiting, logQueue, pool, queen, range, reaches, rows, unique,
+  until, workQueue,
 } = require('./support');
 
 const preparedOn = async (client) => (await client.query('SELECT * FROM pg_prepared_statements')).rows;
@@ -32,30 +30,70 @@ for (const [method, send, create] of [
   ['work', 'enqueue', workQueue], ['workBatch', 'enqueue', workQueue], ['consume', 'push', logQueue],
 ]) {
   for (const concurrency of [1, 10]) {
-    test(`in a trickle, one prepared wait reports and takes: ${method}, concurrency ${concurrency}`, async (t) => {
-      const queue = await create();
-      const worker = createWorker(t, { concurrency, timing: { linger: Infinity } })[method](queue, () => sleep(2));
+    test(`in a trickle, prepared waits report and take: ${method}, concurrency ${concurrency}`, async (t) => {
+      const [queue, calls] = [await create(), new Set()];
+      const worker = createWorker(t, { concurrency })[method](queue, () => {});
       await worker.start();
       await until(() => isWaiting(worker));
-      const [calls, steady] = [[], Array(5).fill('prepared wait with an outcome')];
       let outcomes = 0;
       intercept(t, (run, { call, name, values }) => {
-        if (values.includes('"complete"')) {
-          calls.push(`${name ? 'prepared' : 'unprepared'} ${call} with an outcome`);
-          outcomes++;
-        } else if (call === 'take' || (call === 'wait' && !values.includes('"take"'))) {
-          calls.push(call);
-        }
+        outcomes += values.includes('"complete"');
+        if (call !== 'declare') calls.add(`${name ? 'prepared' : 'unprepared'} ${call}`);
         return run();
       });
-      // On a slow machine, a heartbeat or a declaration may hold the worker up, and it must then find its way back.
-      for (let n = 0; n < 25 && !isDeepStrictEqual(calls.slice(-5), steady); n++) {
+      for (const n of range(8)) {
         await queen[send](queue, n);
         await until(() => outcomes > n);
       }
-      assert.deepEqual(calls.slice(-5), steady, calls.join(', '));
+      assert.deepEqual([...calls], ['prepared wait']);
     });
   }
+}
+
+test('the outcomes of a backlog ride together on the calls that take', async (t) => {
+  const [queue, calls] = [await workQueue(), []];
+  await queen.enqueueMany(queue, range(100));
+  intercept(t, (send, { call, values }) => {
+    if (values.includes('"outcome"')) calls.push(`${call} ${values.match(/"complete","ran_us":\d+/g)?.length}`);
+    return send();
+  });
+  await createWorker(t, { timing: { stretch: Infinity } }).work(queue, () => {}).run({ burst: true });
+  assert.deepEqual(calls, Array(10).fill('wait 10'));
+});
+
+test('QUEEN_PACE is passed to the server, and checked at the start', async (t) => {
+  const [queue, paces] = [await workQueue(), new Set()];
+  t.after(() => delete process.env.QUEEN_PACE);
+  intercept(t, (send, { values }) => {
+    if (values.includes('"seen"')) paces.add(/"pace_ms":(\d+)/.exec(values)?.[1]);
+    return send();
+  });
+  const run = () => createWorker(t).work(queue, () => {}).run({ burst: true });
+  for (process.env.QUEEN_PACE of ['', '0', '1000']) await run();
+  assert.deepEqual([...paces], [undefined, '0', '1000']);
+  for (process.env.QUEEN_PACE of ['1001', '-1', '1.5', '25ms']) await assert.rejects(run(), /QUEEN_PACE must be/);
+});
+
+test("a pool's transaction adds only the completion to BEGIN, the work and COMMIT", async (t) => {
+  const [queue, own, statements] = [await workQueue(), new Pool(), []];
+  t.after(() => own.end());
+  own.on('connect', (client) => {
+    const send = client.query.bind(client);
+    client.query = (statement) => statements.push(statement) && send(statement);
+  });
+  const id = await queen.enqueue(queue, 1);
+  await createWorker(t).work(queue, (job, tx) => tx.query('SELECT').then(() => {}), { transaction: own })
+    .run({ burst: true });
+  assert.deepEqual([statements.length, (await queen.getJob(queue, id)).state], [4, 'completed']);
+});
+
+for (const statement of ['SELECT; ROLLBACK', 'ROLLBACK AND CHAIN', 'SELECT; COMMIT']) {
+  test(`a job is not completed after its handler has run ${statement}`, async (t) => {
+    const queue = await workQueue();
+    await createWorker(t).work(queue, (job, tx) => tx.query(statement).then(() => {}, () => {}), { transaction: pool })
+      .start();
+    assert.match((await reaches(queue, await queen.enqueue(queue, 1), 'dead')).lastError, /remove its COMMIT or ROLL/);
+  });
 }
 
 test('a long handler does not keep the worker from waiting for the next job', async (t) => {

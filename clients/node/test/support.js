@@ -52,6 +52,10 @@ async function createQueue(kind, options) {
 const workQueue = (options) => createQueue('work', { visibility_timeout: '1 h', keep_finished: '1 h', ...options });
 const logQueue = (options) => createQueue('log', { lease_time: '1 h', ...options });
 
+/** The options of a queue whose leases get three heartbeats a second, and still last an hour. */
+const beating = { visibility_timeout: '1 s', worker_timeout: '1 h' };
+const beatingLog = { lease_time: '1 s', worker_timeout: '1 h' };
+
 const reaches = (queue, id, state) => until(async () => {
   const job = await queen.getJob(queue, id);
   return job.state === state && job;
@@ -192,7 +196,7 @@ function needs(name) {
 }
 
 module.exports = {
-  aborted, block, changeRights, column, countJobs, createProxy, createRole, createWorker, deliveriesOf, expire, gate,
-  inTransaction, intercept, isWaiting, lag, logQueue, needs, pool, queen, range, reaches, rows, sessions, shown, unique,
-  until, value, warningsOf, workQueue,
+  aborted, beating, beatingLog, block, changeRights, column, countJobs, createProxy, createRole, createWorker,
+  deliveriesOf, expire, gate, inTransaction, intercept, isWaiting, lag, logQueue, needs, pool, queen, range, reaches,
+  rows, sessions, shown, unique, until, value, warningsOf, workQueue,
 };
