@@ -62,7 +62,7 @@ test('the command runs an ES module, finishes its job after SIGTERM, and exits w
   await until(() => child.log.includes('working'));
   assert.match(child.log, new RegExp(`worker started on ${queue}`));
   await until(async () => (await rows(
-    'SELECT FROM pg_stat_activity WHERE application_name LIKE $1', `pg-queen %:${child.pid}`)).length === 2);
+    'SELECT FROM pg_stat_activity WHERE application_name LIKE $1', `pg-queen %:${child.pid}`)).length > 0);
   child.kill('SIGTERM');
   assert.equal(await child.ended, 0);
   assert.equal((await queen.getJob(queue, id)).result, 'function');

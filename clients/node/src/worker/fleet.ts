@@ -9,6 +9,7 @@ import { codeOf, ignore, Outdated } from '../errors';
 import { ClusterCalls } from '../sql/cluster';
 import { ConsumerCalls } from '../sql/consumer';
 import { Declaration } from './declaration';
+import type { Loop } from './loop';
 import { NodeLoop, type NodeContext } from './node-loop';
 import type { Logger } from './options';
 import { WorkerCalls } from './protocol';
@@ -21,7 +22,7 @@ const UPDATE_INTERVAL = 1000;
 /** A worker in a cluster: declares its queues through the proxy, and keeps a loop for each node of the map. */
 export class Fleet implements NodeContext {
   readonly loops = new Map<Member, NodeLoop>();
-  readonly slots: Slots;
+  readonly slots: Slots<Loop>;
   readonly scope = new AsyncResource('QueenWorker');
   private isQuiet = false;
   private isStopping = false;

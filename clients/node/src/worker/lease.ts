@@ -10,7 +10,6 @@ import type { MessageHeaders } from '../types';
 import { Abort } from './abort';
 import { OwnCommits } from './own-commits';
 import { encodeReport, type Answer, type Report, type TakenJob, type TakenPartition } from './protocol';
-import type { Run } from './run';
 import type { Source } from './source';
 import { COMPLETE, REQUEUE } from './verdicts';
 
@@ -29,7 +28,7 @@ abstract class AnyLease<Taken extends TakenJob | TakenPartition> {
   /** What the handler has thrown. */
   thrown?: { error: unknown };
   abort = new Abort();
-  run?: Run;
+  run?: { readonly isLost: boolean; noticeLoss(reason: Interruption): void };
   phase: 'waiting' | 'seated' | 'running' | 'ended' = 'waiting';
   isLost = false;
   /** It may be what crashes workers, and the server has yet to let it run alone. */

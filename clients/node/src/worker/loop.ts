@@ -11,7 +11,7 @@ import type { Answer, Offer, Result, State } from './protocol';
 import { GRACE, type Run } from './run';
 import type { Server } from './server';
 import type { Settings } from './settings';
-import { NO_OFFER, Slots } from './slots';
+import { NO_OFFER, Slots, type Owner } from './slots';
 import { Alarm, retryTime } from './time';
 import { WAKE_INTERVAL } from './waker';
 
@@ -23,7 +23,7 @@ const LONGEST_RETRY_WITH_LEASES = 250;
 const PROMPT_ANSWER = 5;
 
 /** Makes one call after another to one server. Each states all that the worker holds there, and returns what is next. */
-export class Loop implements Holder {
+export class Loop implements Holder, Owner {
   readonly log: Logger;
   readonly middleware: Middleware[];
   /** Each delivery, until the server has answered its outcome. */
@@ -68,7 +68,7 @@ export class Loop implements Holder {
   /** In a cluster, the loops of all nodes share `slots` and `scope`. */
   constructor(
     readonly settings: Settings, protected readonly server: Server,
-    readonly slots = new Slots(settings), readonly scope = new AsyncResource('QueenWorker'),
+    readonly slots: Slots<Loop> = new Slots(settings), readonly scope = new AsyncResource('QueenWorker'),
   ) {
     this.log = settings.log;
     this.middleware = settings.middleware;
@@ -362,7 +362,7 @@ export class Loop implements Holder {
     else this.log.warn(`${nameOf(lease)} is no longer this worker's${error === undefined ? '' : `: ${error}`}`);
     lease.isLost = true;
     lease.lose(new Interruption(kind));
-    if (lease.phase === 'waiting' && lease.run?.isLost) this.finish(lease.run);
+    if (lease.phase === 'waiting' && lease.run?.isLost) this.finish(lease.run as Run);
   }
 
   private accept(deliveries: NonNullable<Result['deliveries']>, sentAt: number): void {

@@ -10,7 +10,7 @@ import { NO_OFFER, type Slots } from './slots';
 
 /** What the loop of a node has of the whole worker. */
 export interface NodeContext {
-  slots: Slots;
+  slots: Slots<Loop>;
   scope: AsyncResource;
   loops: Map<Member, NodeLoop>;
   /** A node lacks a group, which only the proxy may create. */

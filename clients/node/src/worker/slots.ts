@@ -1,9 +1,8 @@
 import { SECOND } from '../duration';
 import { JobLease, PartitionLease, type Lease } from './lease';
-import type { Loop } from './loop';
 import { Prefetched } from './prefetched';
 import type { Limit, Offer } from './protocol';
-import type { Run } from './run';
+import type { Run, RunContext } from './run';
 import type { Settings } from './settings';
 import type { Source } from './source';
 
@@ -11,6 +10,13 @@ import type { Source } from './source';
 const MAX_SLOTS = 10_000;
 
 export const NO_OFFER: Offer = { slots: 0, ahead: 0, limits: [] };
+
+/** The loop that has taken a delivery. */
+export interface Owner extends RunContext {
+  readonly isAlone: boolean;
+  start(run: Run): void;
+  flush(): void;
+}
 
 /** Undefined if the source needs none: each of its deliveries is one message, and may fill any slot. */
 function limitOf({ queue, group, batchSize, maxPartitions, leaseSize, concurrency, load }: Source): Limit | undefined {
@@ -23,7 +29,7 @@ function limitOf({ queue, group, batchSize, maxPartitions, leaseSize, concurrenc
 }
 
 /** Decides what may run, and when it starts. In a cluster, the loops of all nodes share it. */
-export class Slots {
+export class Slots<Loop extends Owner = Owner> {
   readonly loops = new Set<Loop>();
   /** How many runs have ended. */
   finished = 0;
@@ -188,7 +194,7 @@ export class Slots {
       return;
     }
     const run = this.starting.shift() as Run;
-    if (this.seated.has(run)) (run.context as Loop).start(run);
+    if (this.seated.has(run)) (run.context as Owner).start(run);
   };
 
   /** Otherwise handlers that each block for a moment would together hold up heartbeats and outcomes. */
