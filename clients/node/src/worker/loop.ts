@@ -39,7 +39,7 @@ export class Loop implements Holder, Owner {
   /** When the next call is due. */
   private dueAt = Infinity;
   /** Until then, the loop neither calls nor wakes, even if that is due. */
-  protected patientUntil = 0;
+  private patientUntil = 0;
   /** A delivery runs alone, or waits to. */
   protected alone = false;
   /** The runs that have their slots, and wait for the server's permission to start. */
@@ -189,10 +189,10 @@ export class Loop implements Holder, Owner {
 
   /** Makes the next call due in this time at the latest. */
   hurry(delay: number): void {
-    const now = performance.now();
-    if (now + delay >= this.dueAt) return;
-    this.dueAt = now + delay;
-    this.setAlarm(now);
+    const time = performance.now() + delay;
+    if (time >= this.dueAt) return;
+    this.dueAt = time;
+    this.ringSoon();
   }
 
   /** Calls the handler of a run that has its slot, unless the server must agree first. */
@@ -234,7 +234,6 @@ export class Loop implements Holder, Owner {
 
   quiet(): void {
     this.isStopping = true;
-    this.patientUntil = 0;
     for (const run of this.slots.runsOf(this)) if (run.leases[0]?.phase !== 'running') this.finish(run);
     this.callNow();
   }
@@ -261,7 +260,7 @@ export class Loop implements Holder, Owner {
     return this.isStopping || this.isAway ? Infinity : this.server.declaration.dueAt;
   }
 
-  protected get state(): State {
+  private get state(): State {
     if (!this.isStopping) return 'working';
     return this.isLeaving && this.held.size === 0 && !this.slots.isBusyFor(this) ? 'stopped' : 'stopping';
   }
@@ -270,7 +269,7 @@ export class Loop implements Holder, Owner {
     return this.isStopping ? NO_OFFER : this.slots.offer(this.settings.sources);
   }
 
-  protected timeoutFor(offer: Offer): number {
+  private timeoutFor(offer: Offer): number {
     const { timing } = this.settings;
     return offer.isBrief ? 0 : this.held.size > 0 || this.server.member ? timing.shortWait : timing.longWait;
   }
@@ -312,10 +311,10 @@ export class Loop implements Holder, Owner {
     this.stop();
   }
 
-  /** Unlike `hurry`, this also follows a change of `patientUntil`. */
+  /** Unlike `hurry`, this does not wait for the pause after a failure or a wake. */
   protected callNow(): void {
-    this.dueAt = Infinity;
-    this.hurry(0);
+    this.dueAt = this.patientUntil = 0;
+    this.ringSoon();
   }
 
   private reportsOn(leases: Lease[], now: number): string[] {
@@ -443,13 +442,9 @@ export class Loop implements Holder, Owner {
   }
 
   private async rest(longest: number): Promise<void> {
-    if (this.hasGivenUp) return;
-    const now = performance.now();
-    this.dueAt = Math.min(this.dueAt, now + (this.state === 'stopped' ? 0 : longest));
-    await new Promise<void>((resolve) => {
-      this.onDue = resolve;
-      this.setAlarm(now);
-    });
+    this.hurry(this.state === 'stopped' ? 0 : longest);
+    this.ringSoon();
+    await new Promise<void>((resolve) => { this.onDue = resolve; });
     this.onDue = undefined;
   }
 
@@ -459,25 +454,21 @@ export class Loop implements Holder, Owner {
     this.alarm.ringBy(this.patientUntil);
   };
 
-  private setAlarm(now: number): void {
-    const time = Math.max(this.dueAt, this.patientUntil);
-    if (time > now) {
-      this.alarm.ringBy(time);
-    } else if (!this.isAboutToRing) {
-      this.isAboutToRing = true;
-      // Handlers that start or end at the same moment come first.
-      setImmediate(() => {
-        this.isAboutToRing = false;
-        this.ring();
-      });
-    }
+  /** Handlers that start or end at this moment come first. So they share the call, and a backlog needs no timer. */
+  private ringSoon(): void {
+    if (this.isAboutToRing) return;
+    this.isAboutToRing = true;
+    setImmediate(() => {
+      this.isAboutToRing = false;
+      this.ring();
+    });
   }
 
   /** The alarm may be that of an earlier round. */
   private ring(): void {
     const time = Math.max(this.dueAt, this.patientUntil);
     if (this.hasGivenUp || time <= performance.now()) this.onDue?.();
-    else this.alarm.ringBy(time);
+    else if (this.onDue) this.alarm.ringBy(time);
   }
 
   private giveUp(): void {

@@ -43,7 +43,6 @@ export class NodeLoop extends Loop {
     this.epoch = isUp ? epoch : null;
     this.server.renewConnections();
     this.isReady = true;
-    this.patientUntil = 0;
     this.callNow();
     this.stepAside();
   }

@@ -35,6 +35,7 @@ export class Server {
   private readonly calls = new Map<number, WorkerCalls>();
   private readonly plainCalls: ConsumerCalls;
   private readonly names: Sql;
+  private readonly maxMessages?: number;
   private readonly byKey: Map<string, Source>;
   private readonly stalled = new Set<Connection>();
 
@@ -52,6 +53,7 @@ export class Server {
     this.witness = new Witness(worker);
     this.plainCalls = new ConsumerCalls(this.executorOn(this.main, 0));
     this.names = namesOf(settings.sources);
+    if (settings.sources.some(({ group }) => group !== undefined)) this.maxMessages = MAX_MESSAGES;
     this.byKey = new Map(settings.sources.map((source) => [keyOf(source), source]));
   }
 
@@ -98,7 +100,7 @@ export class Server {
   async wait(offer: Offer, timeout: number, reports: string[], options: WaitOptions): Promise<Result> {
     const { slots, ahead, limits, look } = offer;
     const result = await this.mainCalls(timeout).wait(this.names, timeout, slots, reports, {
-      ...options, look, may_block: true, max_messages: MAX_MESSAGES, pace_ms: this.settings.pace,
+      ...options, look, may_block: true, max_messages: this.maxMessages, pace_ms: this.settings.pace,
       ahead: ahead || undefined, limits: limits.length ? limits : undefined,
       // A node that waits for its turn has to sleep.
       burst: this.settings.burst && slots > 0 ? true : undefined,
