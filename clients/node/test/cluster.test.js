@@ -544,7 +544,7 @@ test('a take that hangs holds up neither the other nodes nor a stop, and keeps t
 });
 
 for (const [node, how] of [[0, 'a new connection'], [1, 'a list of hosts'], [0, 'a moving address']]) {
-  test(`a job that runs during a failover with ${how} runs again on the new primary, in the same attempt`, async (t) => {
+  test(`a job that runs during a failover with ${how} ends on the new primary, in one attempt`, async (t) => {
     const primary = `site.servers[${ports[node] - 5432}]`;
     const standby = await site(`${primary}.backup(standby=True)`);
     await site('site.servers[-1].start()');

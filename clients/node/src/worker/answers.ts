@@ -8,7 +8,8 @@ import type { Source } from './source';
 export function logEnd(log: Logger, lease: Lease): void {
   const { outcome, error = '' } = lease.verdict;
   if (outcome !== 'retry' && outcome !== 'fail') return;
-  log.warn(`${nameOf(lease)} failed ${outcome === 'fail' ? 'for good' : `in attempt ${lease.taken.attempt}`}: ${error}`);
+  const when = outcome === 'fail' ? 'for good' : `in attempt ${lease.taken.attempt}`;
+  log.warn(`${nameOf(lease)} failed ${when}: ${error}`);
 }
 
 export function logOutcome(log: Logger, lease: Lease, { status, error }: Answer): void {

@@ -11,7 +11,7 @@ import { checkProgress } from '../progress';
 import type { Database } from '../sql/drivers';
 import type { ClusterNode, MessageHeaders, Priority } from '../types';
 import type { Abort } from './abort';
-import type { JobLease, PartitionLease } from './lease';
+import type { JobLease, Lease, PartitionLease } from './lease';
 import type { Verdict } from './protocol';
 import { callsIn } from './source';
 import { Steps, type StepHost } from './steps';
@@ -39,7 +39,7 @@ export abstract class Delivery<T> {
   #isClosed = false;
 
   /** @internal */
-  constructor(lease: JobLease | PartitionLease, id: string, message: T, headers?: MessageHeaders | null, key?: string | null) {
+  constructor(lease: Lease, id: string, message: T, headers?: MessageHeaders | null, key?: string | null) {
     this.id = id;
     this.queue = lease.source.queue;
     this.message = message;

@@ -1,7 +1,7 @@
 /** Which deliveries of a take share a slot. */
 import type { Lease, JobLease, PartitionLease } from './lease';
 import { PartitionsRun } from './partitions-run';
-import { JobRun, PartitionRun, type Run, type RunContext } from './run';
+import { JobRun, OnePartitionRun, type Run, type RunContext } from './run';
 import type { Source } from './source';
 
 /** Leases are spread over as many slots as their partitions or their messages need, so no more than were asked for. */
@@ -13,8 +13,9 @@ function leasesPerRun({ group, batchSize = 1, maxPartitions }: Source, leases: L
 }
 
 function runOf(context: RunContext, source: Source, leases: Lease[]): Run {
-  const run = source.group === undefined ? new JobRun(context, source, leases as JobLease[])
-    : new (source.maxPartitions === undefined ? PartitionRun : PartitionsRun)(context, source, leases as PartitionLease[]);
+  const LogRun = source.maxPartitions === undefined ? OnePartitionRun : PartitionsRun;
+  const run = source.group === undefined
+    ? new JobRun(context, source, leases as JobLease[]) : new LogRun(context, source, leases as PartitionLease[]);
   for (const lease of leases) lease.run = run;
   return run;
 }

@@ -22,7 +22,7 @@ const LONGEST_RETRY_WITH_LEASES = 250;
 /** A call that is likely to find messages gets this long to end without a wake. */
 const PROMPT_ANSWER = 5;
 
-/** Makes one call after another to one server. Each states all that the worker holds there, and returns what is next. */
+/** Makes one call after another to a server. Each states all that the worker holds there, and returns what is next. */
 export class Loop implements Holder, Owner {
   readonly log: Logger;
   readonly middleware: Middleware[];
@@ -62,7 +62,9 @@ export class Loop implements Holder, Owner {
   private readonly alarm = new Alarm(() => { this.ring(); });
   // This has a timer of its own, because the loop may be waiting for a server that does not answer.
   private readonly expiry = new Alarm(() => { this.expire(); });
-  private readonly interruption = new Alarm(() => { for (const run of this.slots.runsOf(this)) run.interrupt('stop'); });
+  private readonly interruption = new Alarm(() => {
+    for (const run of this.slots.runsOf(this)) run.interrupt('stop');
+  });
   protected readonly deadline = new Alarm(() => { this.giveUp(); });
 
   /** In a cluster, the loops of all nodes share `slots` and `scope`. */
@@ -178,7 +180,7 @@ export class Loop implements Holder, Owner {
     answers.forEach((answer, i) => { this.noteAnswer(listed[i] as Lease, answer, sentAt); });
     for (const run of this.asking) {
       if (run.leases.some((lease) => lease.mustAsk && !lease.isLost) || !this.asking.delete(run)) continue;
-      if (slots.isSeated(run)) slots.schedule(run);
+      if (run.hasSlot) slots.schedule(run);
       else slots.admit(run);
     }
     if (deliveries.length) this.accept(deliveries, sentAt);

@@ -30,7 +30,9 @@ export class NodeLoop extends Loop {
   /** The node's epoch when it was last seen; null if it was away. */
   private epoch: string | null = null;
 
-  constructor(settings: Settings, server: Server, private readonly member: Member, private readonly fleet: NodeContext) {
+  constructor(
+    settings: Settings, server: Server, private readonly member: Member, private readonly fleet: NodeContext,
+  ) {
     super(settings, server, fleet.slots, fleet.scope);
     server.onSlow = () => { this.stepAside(); };
   }
@@ -87,12 +89,12 @@ export class NodeLoop extends Loop {
   /** Each node knows only its own deliveries. So those of the others must be known not to start. */
   protected override mayRunAlone(lease: Lease): boolean {
     return performance.now() > lease.takenAt + (lease.taken.alone_ms ?? 0)
-      || this.peers.every((peer) => [...peer.held].every(({ isPromised }) => isPromised));
+      || this.peers.every((peer) => !peer.reserved && [...peer.held].every(({ isPromised }) => isPromised));
   }
 
   /** The other nodes need the slot. */
   protected override ask(run: Run): void {
-    if (this.isResponsive || !this.slots.isSeated(run)) super.ask(run);
+    if (this.isResponsive || !run.hasSlot) super.ask(run);
     else this.finish(run);
   }
 
@@ -108,7 +110,7 @@ export class NodeLoop extends Loop {
     this.fleet.stop();
   }
 
-  /** Those that the loop waits for. */
+  /** The other nodes, unless they are away, failing or slow. */
   private get peers(): NodeLoop[] {
     return [...this.fleet.loops.values()].filter((loop) => loop !== this && loop.isResponsive);
   }

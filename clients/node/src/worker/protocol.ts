@@ -182,8 +182,8 @@ export class WorkerCalls extends Calls {
 
   async wait(names: Sql, timeout: number, slots = 0, reports: string[] = [], options?: WaitOptions): Promise<Result> {
     const { worker, node } = this.caller;
-    // Any other server refuses the call. A consumer takes whatever the node has, so the epoch does not matter.
-    const id = node === undefined
+    // Any other server refuses a take. A consumer takes whatever the node has, so the epoch does not matter.
+    const id = node === undefined || slots + (options?.ahead ?? 0) === 0
       ? sql`${worker}::uuid` : sql`CASE WHEN ${routed('pg-queen', node, null)} <> '' THEN ${worker}::uuid END`;
     // CALL reads the defaults of missing arguments each time, even if it is prepared.
     return this.result(sql`CALL queen.worker_wait(${id}, ${names}, ${slots}::integer,

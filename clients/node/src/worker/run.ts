@@ -58,6 +58,7 @@ class Call implements HandlerCall {
 
 /** Calls the handler, and sets the verdicts of its leases. It never rejects. */
 export abstract class Run<H extends Lease = Lease> {
+  hasSlot = false;
   /** Ends with the handler, even if that is abandoned. Undefined from then on. */
   handling?: Promise<void>;
   protected abort = new Abort();
@@ -139,15 +140,16 @@ export abstract class Run<H extends Lease = Lease> {
     // The handler may change its array.
     const call = new Call(queue, group, deliveries.slice(), abort);
     const handle = () => inSpan(queue, deliveries, () => callThrough(this.context.middleware, handler, call));
-    const work = group === undefined || source.transaction ? handle : () => handle().then(this.checkAcks);
+    const work = group === undefined || source.transaction
+      ? handle : () => handle().then((value) => this.checkAcks(value));
     return this.supervise(codec ? () => workerCodec.run(codec, work) : work);
   }
 
   /** After `ack(tx)`, only that commit completes a message. For a job, the server sees to that. */
-  private readonly checkAcks = (value: unknown): unknown => {
+  private checkAcks(value: unknown): unknown {
     const doubtful = (this.inHand as PartitionLease[]).filter((lease) => lease.acknowledged > lease.done);
     return doubtful.length ? Promise.all(doubtful.map((lease) => lease.checkAcknowledged())).then(() => value) : value;
-  };
+  }
 
   /** Runs a handler or a codec, either of which may hang, within the time limit. */
   protected async supervise(work: () => Promise<unknown>): Promise<Ending> {
@@ -301,7 +303,7 @@ export class JobRun extends Run<JobLease> implements StepHost {
   }
 }
 
-export class PartitionRun extends Run<PartitionLease> {
+export class OnePartitionRun extends Run<PartitionLease> {
   async start(): Promise<void> {
     const lease = this.leases[0] as PartitionLease;
     const { source } = this;

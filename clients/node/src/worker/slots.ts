@@ -31,12 +31,12 @@ function limitOf({ queue, group, batchSize, maxPartitions, leaseSize, concurrenc
 /** Decides what may run, and when it starts. In a cluster, the loops of all nodes share it. */
 export class Slots<Loop extends Owner = Owner> {
   readonly loops = new Set<Loop>();
+  occupied = 0;
   /** How many runs have ended. */
   finished = 0;
   private readonly prefetched: Prefetched;
   /** This includes those that wait, and those that go on without a slot. */
   private readonly runs = new Set<Run>();
-  private readonly seated = new Set<Run>();
   /** Those that get a slot before any prefetched one: a suspect, and those whose partition has had a handler. */
   private readonly pending = new Set<Run>();
   /** Those that have their slots, and start in this order. */
@@ -47,10 +47,6 @@ export class Slots<Loop extends Owner = Owner> {
 
   constructor(private readonly settings: Settings) {
     this.prefetched = new Prefetched(settings.prefetch);
-  }
-
-  get occupied(): number {
-    return this.seated.size;
   }
 
   /** May anything be taken? */
@@ -70,11 +66,11 @@ export class Slots<Loop extends Owner = Owner> {
   }
 
   private get free(): number {
-    return this.settings.concurrency - this.seated.size;
+    return this.settings.concurrency - this.occupied;
   }
 
   hasRoomFor(source: Source): boolean {
-    return this.hasSlot(source) || this.prefetched.wanted > 0;
+    return this.isFreeFor(source) || this.prefetched.wanted > 0;
   }
 
   /** What a call may take. */
@@ -87,20 +83,16 @@ export class Slots<Loop extends Owner = Owner> {
     return this.runs.has(run);
   }
 
-  isSeated(run: Run): boolean {
-    return this.seated.has(run);
-  }
-
   runsOf(loop: Loop): Run[] {
     return [...this.runs].filter((run) => run.context === loop);
   }
 
   isBusyFor(loop: Loop): boolean {
-    for (const run of this.seated) if (run.context === loop) return true;
+    for (const run of this.runs) if (run.hasSlot && run.context === loop) return true;
     return false;
   }
 
-  /** Leaves out the jobs whose previous attempts still run here, with the verdict that lets another worker take them. */
+  /** Leaves out the jobs whose previous attempts still run here. Their verdict lets another worker take them. */
   withoutOverlaps(leases: Lease[]): Lease[] {
     // A job that an admin runs again starts over with its first attempt.
     if (this.stragglers.size === 0 && leases.every(({ taken }) => taken.attempt === 1)) return leases;
@@ -119,7 +111,7 @@ export class Slots<Loop extends Owner = Owner> {
   add(run: Run): void {
     this.runs.add(run);
     if (run.isSuspect) return;
-    if (this.hasSlot(run.source) && !this.isAlone) this.seat(run);
+    if (this.isFreeFor(run.source) && !this.isAlone) this.seat(run);
     else this.prefetched.add(run);
   }
 
@@ -130,14 +122,14 @@ export class Slots<Loop extends Owner = Owner> {
 
   /** Gives the free slots to the runs that wait. */
   fill(): void {
-    if (this.runs.size === this.seated.size) return;
+    if (this.runs.size === this.occupied) return;
     const { isAlone } = this;
     for (const run of this.pending) {
       const isExcluded = isAlone && run.leases[0]?.taken.alone_ms === undefined;
-      if (!isExcluded && this.hasSlot(run.source)) this.seat(run);
+      if (!isExcluded && this.isFreeFor(run.source)) this.seat(run);
     }
     if (isAlone) return;
-    for (let run; this.free > 0 && (run = this.prefetched.next(this.hasSlot));) this.seat(run);
+    for (let run; this.free > 0 && (run = this.prefetched.next(this.isFreeFor));) this.seat(run);
   }
 
   /** Each start has a callback of its own, so that the time until the handler's first real pause can be measured. */
@@ -150,14 +142,14 @@ export class Slots<Loop extends Owner = Owner> {
   remove(run: Run): boolean {
     if (!this.runs.delete(run)) return false;
     this.finished++;
-    if (!this.seated.has(run) && !this.pending.delete(run)) this.prefetched.delete(run);
+    if (!run.hasSlot && !this.pending.delete(run)) this.prefetched.delete(run);
     this.releasePartitions(run, run.leases);
     if (run.handling) this.rememberStraggler(run, run.handling);
     return true;
   }
 
   vacate(run: Run): void {
-    if (this.seated.delete(run)) run.source.load.occupied--;
+    if (run.hasSlot) this.occupy(run, -1);
     this.fill();
   }
 
@@ -168,7 +160,7 @@ export class Slots<Loop extends Owner = Owner> {
     }
   }
 
-  private readonly hasSlot = ({ load, concurrency }: Source): boolean => this.free > 0 && load.occupied < concurrency;
+  private readonly isFreeFor = ({ load, concurrency }: Source): boolean => this.free > 0 && load.occupied < concurrency;
 
   /** A partition may still have a handler that has lost its lease. */
   private seat(run: Run): void {
@@ -178,13 +170,18 @@ export class Slots<Loop extends Owner = Owner> {
       return;
     }
     this.pending.delete(run);
-    this.seated.add(run);
-    source.load.occupied++;
+    this.occupy(run, 1);
     for (const lease of leases) {
       lease.phase = 'seated';
       if (lease instanceof PartitionLease) source.partitions.set(lease.taken.partition, run);
     }
     this.schedule(run);
+  }
+
+  private occupy(run: Run, slots: 1 | -1): void {
+    run.hasSlot = slots > 0;
+    run.source.load.occupied += slots;
+    this.occupied += slots;
   }
 
   private readonly startNext = (): void => {
@@ -194,7 +191,7 @@ export class Slots<Loop extends Owner = Owner> {
       return;
     }
     const run = this.starting.shift() as Run;
-    if (this.seated.has(run)) (run.context as Owner).start(run);
+    if (run.hasSlot) (run.context as Owner).start(run);
   };
 
   /** Otherwise handlers that each block for a moment would together hold up heartbeats and outcomes. */

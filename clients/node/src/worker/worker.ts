@@ -113,7 +113,7 @@ function endStragglers(log: Logger): void {
   }, TIME_TO_EXIT).unref();
 }
 
-/** Runs handlers for any number of queues, on two connections. `Queues` maps their names to their messages' types. */
+/** Runs handlers for any number of queues. `Queues` maps their names to their messages' types. */
 export class Worker<Queues = AnyQueues> {
   /** @internal */
   readonly settings: Settings;
