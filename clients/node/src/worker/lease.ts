@@ -28,7 +28,7 @@ abstract class AnyLease<Taken extends TakenJob | TakenPartition> {
   /** What the handler has thrown. */
   thrown?: { error: unknown };
   abort = new Abort();
-  run?: { readonly isLost: boolean; noticeLoss(reason: Interruption): void };
+  run?: { noticeLoss(reason: Interruption): void };
   phase: 'waiting' | 'seated' | 'running' | 'ended' = 'waiting';
   isLost = false;
   /** It may be what crashes workers, and the server has yet to let it run alone. */

@@ -149,8 +149,7 @@ export class Loop implements Holder, Owner {
     const reports = this.reportsOn(listed, sentAt);
     const timeout = this.timeoutFor(offer);
     if (timeout > 0 && state !== 'stopped') this.onDue = this.wake;
-    // Behind a pooler, the server takes a long silence for a death.
-    this.hurry(Math.min(this.declareAt - sentAt, server.isPooled ? WAKE_INTERVAL : Infinity));
+    this.hurry(this.declareAt - sentAt);
     const result = await server.wait(offer, timeout, reports, { take: ++this.take, seen: this.seen, state });
     this.onDue = undefined;
     this.patientUntil = 0;
@@ -178,6 +177,9 @@ export class Loop implements Holder, Owner {
     this.expectsMessages = isReady;
 
     answers.forEach((answer, i) => { this.noteAnswer(listed[i] as Lease, answer, sentAt); });
+    if (listed.some((lease) => lease.isLost && lease.phase === 'waiting')) {
+      for (const run of slots.runsOf(this)) if (run.leases[0]?.phase === 'waiting' && run.isLost) this.finish(run);
+    }
     for (const run of this.asking) {
       if (run.leases.some((lease) => lease.mustAsk && !lease.isLost) || !this.asking.delete(run)) continue;
       if (run.hasSlot) slots.schedule(run);
@@ -363,7 +365,6 @@ export class Loop implements Holder, Owner {
     else this.log.warn(`${nameOf(lease)} is no longer this worker's${error === undefined ? '' : `: ${error}`}`);
     lease.isLost = true;
     lease.lose(new Interruption(kind));
-    if (lease.phase === 'waiting' && lease.run?.isLost) this.finish(lease.run as Run);
   }
 
   private accept(deliveries: NonNullable<Result['deliveries']>, sentAt: number): void {

@@ -57,6 +57,8 @@ export class NodeLoop extends Loop {
 
   protected override offer(): Offer {
     const whole = this.isAway || this.peers.some((peer) => peer.isAlone) ? NO_OFFER : super.offer();
+    // Only a take can find a burst drained.
+    this.isReady ||= Boolean(this.settings.burst) && this.held.size === 0;
     if (!this.isReady) return whole === NO_OFFER ? whole : { ...whole, slots: 1, look: true };
     const share = this.shareOf(whole);
     if (!share) return NO_OFFER;

@@ -114,7 +114,6 @@ export interface Result {
   alone?: boolean;
   drained?: boolean;
   declare?: boolean;
-  pooled?: boolean;
   needs_witness?: boolean;
 }
 

@@ -86,8 +86,7 @@ export abstract class Run<H extends Lease = Lease> {
   }
 
   get isLost(): boolean {
-    // They are lost in order, so looking at the last one first saves a large batch quadratic time.
-    return (this.leases.at(-1)?.isLost ?? true) && this.leases.every((lease) => lease.isLost);
+    return this.leases.every((lease) => lease.isLost);
   }
 
   interrupt(kind: Interruption['kind']): void {

@@ -26,7 +26,6 @@ export class Server {
   readonly execute: Execute;
   /** The extension is not known to be as new as this library. */
   isOutdated = true;
-  isPooled = false;
   /** A node is slow to answer. */
   onSlow?: () => void;
   private readonly main: Connection;
@@ -102,10 +101,8 @@ export class Server {
     const result = await this.mainCalls(timeout).wait(this.names, timeout, slots, reports, {
       ...options, look, may_block: true, max_messages: this.maxMessages, pace_ms: this.settings.pace,
       ahead: ahead || undefined, limits: limits.length ? limits : undefined,
-      // A node that waits for its turn has to sleep.
-      burst: this.settings.burst && slots > 0 ? true : undefined,
+      burst: this.settings.burst ? true : undefined,
     });
-    this.isPooled = result.pooled ?? false;
     if (result.declare) this.declaration.request();
     if (result.needs_witness) {
       this.witness.start(() => this.main.resolvedConfig);
