@@ -102,10 +102,9 @@ def drain(jobs):
 
 
 @pytest.fixture
-def quick_heartbeats(q, monkeypatch):
+def quick_heartbeats(q):
     """They come often, although no lease runs out."""
-    q.create(visibility_timeout="1 hour")
-    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 0.02)
+    q.create(visibility_timeout=1, worker_timeout="1 hour")
 
 
 @pytest.fixture

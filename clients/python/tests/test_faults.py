@@ -58,7 +58,7 @@ def test_the_log_says_that_a_job_was_cancelled(db, q, jobs, drain, quick_heartbe
 
 def test_a_blocked_event_loop_gets_no_work_until_it_is_free(db, q, other, jobs, start, go_on, probe, monkeypatch):
     monkeypatch.setattr("pg_queen._worker.slots._WATCH_INTERVAL", 0.01)
-    monkeypatch.setattr("pg_queen._worker.loop._BLOCKED_AFTER", PATIENCE)
+    monkeypatch.setattr("pg_queen._worker.supervisor._BLOCKED_AFTER", PATIENCE)
     reports = Reports()
     jobs.work(other.name)(lambda job: reports.put("plain"))
 
@@ -70,30 +70,31 @@ def test_a_blocked_event_loop_gets_no_work_until_it_is_free(db, q, other, jobs, 
     pg_queen.enqueue_many(db, q.name, [1, 2])
     worker = start(concurrency=2)
     assert reports.next() == (1, 1)
-    monkeypatch.setattr("pg_queen._worker.loop._BLOCKED_AFTER", 0.02)
+    monkeypatch.setattr("pg_queen._worker.supervisor._BLOCKED_AFTER", 0.02)
     pg_queen.enqueue(db, other.name, 1)
     assert reports.next() == "plain"
     until(lambda: not other.messages())
-    assert (q.messages("ready"), worker._loop.slots.received, probe("/live")) == ([2], 3, 200)
-    monkeypatch.setattr("pg_queen._worker.loop._STUCK_AFTER", 0)
+    assert (q.messages("ready"), worker._supervisor.slots.received, probe("/live")) == ([2], 3, 200)
+    monkeypatch.setattr("pg_queen._worker.supervisor._STUCK_AFTER", 0)
     assert probe("/live") == 503
     go_on.set()
     until(lambda: not q.messages() and probe("/live") == 200)
     assert reports.next() == (2, 1) and reports.empty()
 
 
-def test_a_silent_wait_ends_readiness_and_then_both_connections(q, jobs, start, probe, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.waiter.LONGEST_WAIT", PATIENCE)
+def test_a_silent_call_ends_readiness_and_then_its_connection(q, jobs, start, probe, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.loop.LONGEST_WAIT", PATIENCE)
     jobs.work(q.name)(print)
     worker = start()
-    [server] = until(lambda: worker._loop).servers
-    until(lambda: server.waiter.channel.is_calling and probe("/ready") == 200)
+    [loop] = until(lambda: worker._supervisor).loops
+    until(lambda: loop.seen and loop.conn.is_busy and probe("/ready") == 200)
     with monkeypatch.context() as patch:
         patch.setattr("pg_queen._worker.connection._LATE", -PATIENCE)
         assert (probe("/live"), probe("/ready")) == (200, 503)
-    before = server.channel.conn.backend_pid
-    worker._loop._inbox.post(lambda: setattr(server.waiter.channel.conn, "overdue_at", 0))
-    until(lambda: server.channel.conn.backend_pid != before and probe("/ready") == 200)
+    before = loop.conn.backend_pid
+    loop.conn.overdue_at = 0
+    loop.bell.ring()
+    until(lambda: loop.conn.backend_pid != before and probe("/ready") == 200)
 
 
 def test_a_worker_explains_the_rights_that_it_lacks(db, q, jobs, start, role, caplog):
@@ -101,10 +102,11 @@ def test_a_worker_explains_the_rights_that_it_lacks(db, q, jobs, start, role, ca
     jobs.work(q.name, options={"max_delivery_attempts": 1})(print)
     conninfo = role("consumer")
     worker = start(conninfo)
-    until(lambda: "are not applied" in caplog.text and "grant_producer" in caplog.text and worker._loop.is_started)
+    until(lambda: "are not applied" in caplog.text and "grant_producer" in caplog.text)
+    until(lambda: worker._supervisor.is_started)
     db.execute("SELECT queen.revoke_consumer(%s)", [conninfo.removeprefix("user=")])
     pg_queen.enqueue(db, q.name, 1)
-    until(lambda: "lacks a right" in (worker._loop._why_not_ready() or ""))
+    until(lambda: "lacks a right" in (worker._supervisor._why_not_ready() or ""))
 
 
 def test_a_retry_does_not_run_beside_its_overdue_attempt(db, q, jobs, start, go_on, no_grace):
@@ -124,17 +126,6 @@ def test_a_handler_that_hangs_for_good_does_not_block_its_retries(db, q, jobs, d
     assert q.messages("dead") == [1]
 
 
-def test_a_burst_waits_for_a_job_that_it_could_not_run_alone(db, q, jobs, drain, monkeypatch):
-    answers = iter([True, False])
-    monkeypatch.setattr("pg_queen._worker.slots._PUT_OFF", 0.2)
-    monkeypatch.setattr("pg_queen._worker.slots.Slots._has_crashed_delivery", lambda slots: next(answers))
-    jobs.work(q.name)(lambda job: None)
-    pg_queen.enqueue(db, q.name, 1, max_attempts=2)
-    q.column("SELECT queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue(%s)")
-    drain()
-    assert q.messages() == list(answers) == []
-
-
 def test_an_overdue_handler_of_a_log_loses_its_slot_but_keeps_its_partition(db, q, other, jobs, start, go_on, no_grace):
     reports = Reports()
     jobs.consume(q.name, timeout=0.01)(lambda message: reports.put("message") or go_on.wait())
@@ -148,7 +139,7 @@ def test_an_overdue_handler_of_a_log_loses_its_slot_but_keeps_its_partition(db, 
 
 
 def test_a_stop_does_not_repeat_a_job_with_a_single_attempt(db, q, jobs, start, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.loop._RECORDING_TIME", PATIENCE)
+    monkeypatch.setattr("pg_queen._worker.supervisor._RECORDING_TIME", PATIENCE)
     reports = Reports()
     jobs.work(q.name)(lambda job: reports.put(job.is_last_attempt) or job.cancelled.wait(PATIENCE))
     pg_queen.enqueue(db, q.name, 1, max_attempts=1)
@@ -169,7 +160,7 @@ def test_a_job_that_may_crash_waits_for_the_other_handlers(db, q, jobs, start, g
     worker = start()
     assert reports.next() == ("healthy", False)
     db.execute("SELECT queen.change_visibility(%s, %s, '0')", [job_id, receipt])
-    until(lambda: any(task.leases[0].is_promised for task in worker._loop.slots.waiting))
+    until(lambda: any(task.leases[0].extended_at > 0 for task in worker._supervisor.slots.waiting))
     go_on.set()
     assert reports.next() == ("suspect", True)
 

@@ -25,5 +25,5 @@ def imports_of(path, modules):
 def test_the_package_has_no_import_cycles():
     modules = {name_of(path): path for path in SOURCE.glob("pg_queen/**/*.py")}
     graph = {name: set(imports_of(path, modules)) for name, path in modules.items()}
-    assert "pg_queen._worker.protocol" in graph["pg_queen._worker.waiter"]
+    assert "pg_queen._worker.protocol" in graph["pg_queen._worker.loop"]
     TopologicalSorter(graph).prepare()

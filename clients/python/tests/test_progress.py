@@ -1,7 +1,6 @@
 """What reports say of a handler: how far it is, and for how long it has run."""
 
 import asyncio
-import json
 import math
 import time
 from datetime import timedelta
@@ -10,15 +9,14 @@ import pytest
 from support import Reports, until
 
 import pg_queen
-from pg_queen._worker.gauges import Gauge, Rounds
+from pg_queen._worker.gauges import Gauge
 from pg_queen.testing import make_job, run_jobs
 
 
 @pytest.fixture
 def quick_rounds(q, monkeypatch):
     q.create(visibility_timeout="1 hour", keep_finished="1 hour", retry_delay=0)
-    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 3600)
-    monkeypatch.setattr("pg_queen._worker.gauges._INTERVAL", 0.02)
+    monkeypatch.setattr("pg_queen._worker.leases._PROGRESS_INTERVAL", 0.02)
 
 
 @pytest.fixture
@@ -73,24 +71,23 @@ def test_a_progress_that_meets_a_lock_is_sent_again(db, q, jobs, start, quick_ro
     until(lambda: shown(job_id) == (1, None, None))
 
 
-def test_a_round_sends_only_what_has_changed():
-    class Held:
-        gauge = Gauge(rounds := Rounds(lambda: None))
-
-    def sent(now):
-        report = {"outcome": "extend"}
-        if Held.rounds.make([Held], now):
-            Held.gauge.add_to(report)
-            Held.gauge.note_held()
-        return json.loads(report.get("progress", "null"))
-
-    Held.gauge.set((1, 3, None))
-    assert sent(10) == {"done": 1, "total": 3}
-    Held.gauge.set((1, 3, None))
-    assert sent(11) is None
-    Held.gauge.set((2, 3, None))
-    assert Held.rounds.due_at == 12 and sent(12) == {"done": 2, "total": 3}
-    assert Held.rounds.make([], 13) == [] and Held.rounds.due_at == math.inf
+def test_a_gauge_offers_only_what_has_changed_and_is_due(monkeypatch):
+    now, hurries = 10, []
+    monkeypatch.setattr("pg_queen._worker.gauges.monotonic", lambda: now)
+    gauge = Gauge(hurries.append, 0.5, 1)
+    gauge.set("a"), gauge.set("b")
+    assert gauge.offer() is None and hurries == [0.5, 0.5]
+    now = 10.5
+    assert gauge.offer() == "b"
+    gauge.note_stored()
+    gauge.set("c")
+    assert gauge.offer() is None
+    now = 11
+    assert gauge.offer() == "c"
+    gauge.note_stored()
+    gauge.set("c")
+    now = 12
+    assert gauge.offer() is None
 
 
 def test_the_next_attempt_does_not_get_the_header(db, q, jobs, drain, quick_rounds, shown):
@@ -127,12 +124,11 @@ def test_a_header_that_is_no_progress_reads_as_none(db, q, shown, header):
     assert shown(pg_queen.enqueue(db, q.name, 1, headers={"queen_progress": header})) is None
 
 
-def test_a_job_that_starts_at_once_sends_no_run_time(db, q, jobs, drain, statements, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.gauges._SHORTEST_WAIT", 3600)
+def test_an_outcome_has_the_run_time(db, q, jobs, drain, statements):
     jobs.work(q.name)(lambda job: None)
     pg_queen.enqueue(db, q.name, 1)
     drain()
-    assert not [it for it in statements if "ran_us" in it]
+    assert [it for it in statements if '"complete","ran_us"' in it]
 
 
 @pytest.mark.parametrize("is_running", [False, True])

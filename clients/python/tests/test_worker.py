@@ -15,7 +15,7 @@ from support import PATIENCE, Reports, cut_off, until
 
 import pg_queen
 from pg_queen import _cli
-from pg_queen._worker.leases import Lease
+from pg_queen._worker.handler_lease import HandlerLease
 
 
 def sessions(db, name):
@@ -23,7 +23,7 @@ def sessions(db, name):
     return db.execute(query, [name]).fetchall()
 
 
-def test_an_idle_worker_sleeps_on_two_connections_and_wakes_for_a_job(db, q, jobs, start):
+def test_an_idle_worker_sleeps_on_one_connection_and_wakes_for_a_job(db, q, jobs, start):
     reports = Reports()
     names = [f'{q.name} "{{,\\%s é {n}' for n in range(20)]
     for name in names[:10]:
@@ -31,17 +31,17 @@ def test_an_idle_worker_sleeps_on_two_connections_and_wakes_for_a_job(db, q, job
     for name in names[10:]:
         jobs.consume(name)(reports.put)
     worker = start(f"application_name={q.name}")
-    until(lambda: sum("worker_wait" in query for _, query in sessions(db, q.name)) == 1 < len(sessions(db, q.name)))
+    until(lambda: sum("worker_wait" in query for _, query in sessions(db, q.name)) == 1 == len(sessions(db, q.name)))
     pg_queen.enqueue(db, names[3], 1)
     pg_queen.push(db, names[13], 1)
     assert {reports.next().queue, reports.next().queue} == {names[3], names[13]}
-    assert len(sessions(db, q.name)) == 2
+    assert len(sessions(db, q.name)) <= 2
     worker.finish()
     until(lambda: not sessions(db, q.name))
 
 
 def test_a_worker_sleeps_beside_a_backlog_and_wakes_for_each_queue(db, q, other, jobs, start, monkeypatch, caplog):
-    monkeypatch.setattr("pg_queen._worker.waiter.LONGEST_WAIT", 3600)
+    monkeypatch.setattr("pg_queen._worker.loop.LONGEST_WAIT", 3600)
     reports, go_on = Reports(), threading.Event()
     jobs.work(q.name, concurrency=1)(lambda job: go_on.wait(2 * PATIENCE))
     jobs.work(other.name)(reports.put)
@@ -107,14 +107,13 @@ def test_a_handler_is_stopped_when_its_lease_cannot_be_extended(db, q, jobs, sta
 @pytest.mark.parametrize("kind", ["work", "log"])
 def test_a_lease_that_runs_out_costs_an_attempt(db, q, jobs, drain, monkeypatch, kind):
     monkeypatch.setattr("pg_queen._worker.slots._WATCH_INTERVAL", 0.01)
-    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 3600)
-    leases, attempts, hold = [], [], Lease.hold
-    monkeypatch.setattr(Lease, "hold", lambda lease, since: leases.append(lease) or hold(lease, since))
+    leases, attempts = [], []
+    monkeypatch.setattr(HandlerLease, "renew", lambda lease, *_: leases.append(lease))
 
     def handle(delivery):
         attempts.append(delivery.attempt)
         if len(attempts) <= 2:
-            leases[-1].held_until = 0  # as if it had kept the interpreter lock for that long
+            leases[-1].expires_at = 0  # as if it had kept the interpreter lock for that long
             delivery.cancelled.wait(PATIENCE)
 
     if kind == "work":
@@ -130,7 +129,7 @@ def test_a_lease_that_runs_out_costs_an_attempt(db, q, jobs, drain, monkeypatch,
 
 def test_the_stop_timeout_gives_jobs_back_whatever_their_handlers_do(db, q, jobs, start, monkeypatch):
     monkeypatch.setattr("pg_queen._worker.slots._GRACE", 0.2)
-    monkeypatch.setattr("pg_queen._worker.loop._RECORDING_TIME", PATIENCE)
+    monkeypatch.setattr("pg_queen._worker.supervisor._RECORDING_TIME", PATIENCE)
     reports, go_on = Reports(), threading.Event()
 
     @jobs.work(q.name)
@@ -337,3 +336,18 @@ def test_the_command_says_what_is_wrong_and_keeps_passwords_to_itself(command, t
             sys.exit(_cli.run(["work", *arguments]))
         errors = capsys.readouterr().err
         assert end.value.code == status and text in errors and "secret" not in errors
+
+
+@pytest.mark.parametrize("pace", ["-1", "1001", "fast", "2.5"])
+def test_an_invalid_pace_is_refused(q, jobs, drain, monkeypatch, pace):
+    monkeypatch.setenv("QUEEN_PACE", pace)
+    jobs.work(q.name)(print)
+    with pytest.raises(pg_queen.Error, match="QUEEN_PACE must be"):
+        drain()
+
+
+def test_the_pace_is_passed_to_the_server(q, jobs, drain, monkeypatch, statements):
+    monkeypatch.setenv("QUEEN_PACE", "100")
+    jobs.work(q.name)(print)
+    drain()
+    assert '"pace_ms":100' in statements[-1]

@@ -77,9 +77,9 @@ class Handler:
         return (self.batch_size or 1) if self.group is None else min(self.max_partitions, self.batch_size or 1)
 
     @cached_property
-    def shares_takes(self) -> bool:
-        """Any job of such a handler fits into any free slot, so one call can take for all of them."""
-        return not (self.group or self.batch_size or self.concurrency)
+    def has_limits(self) -> bool:
+        """Otherwise, any one job of its queue fits into any free slot."""
+        return bool(self.group or self.batch_size or self.concurrency)
 
 
 def _cron_method(build: Callable[P, _calls.Call[str]]) -> Callable[Concatenate[App, P], None]:

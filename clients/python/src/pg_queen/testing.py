@@ -23,8 +23,9 @@ from ._drivers import Connection, awaitable, blocking, execute, execute_async, n
 from ._encoding import Headers, to_name, with_type
 from ._steps import Test
 from ._threads import run_now
+from ._worker.handler_lease import HandlerLease
 from ._worker.handling import Resolve, awaited, handle
-from ._worker.leases import STEP_LOST, STOPPED, UNSTARTED, WAITING, Lease
+from ._worker.leases import STEP_LOST, STOPPED, UNSTARTED, WAITING
 from ._worker.protocol import Result, encode
 from ._worker.task import Task
 from .errors import Error, Lost, NotAllowed, sqlstate, warn
@@ -146,7 +147,7 @@ async def _handle_in_savepoint(conn: Connection, run: _Run, resolve: Resolve, ta
         await _command(run, "RELEASE pg_queen_guard")
 
 
-async def _take(run: _Run, handler: Handler) -> list[Lease]:
+async def _take(run: _Run, handler: Handler) -> list[HandlerLease]:
     # There are no heartbeats, and a test may stand still in a debugger.
     sql = (
         "SELECT taken::text, (SELECT count(queen.change_visibility(id, lease, '6 hours'))"
@@ -157,10 +158,10 @@ async def _take(run: _Run, handler: Handler) -> list[Lease]:
     result: Result = json.loads(await run(call))
     for problem in result["problems"]:
         raise (NotAllowed if problem["sqlstate"] == "42501" else Error)(problem["error"])
-    return [Lease(handler, taken) for taken in result["deliveries"]]
+    return [HandlerLease(handler, taken) for taken in result["deliveries"]]
 
 
-def _report(leases: list[Lease]) -> Call[Any]:
+def _report(leases: list[HandlerLease]) -> Call[Any]:
     reports = [lease.report(lease.outcome or UNSTARTED) for lease in leases]
     return Call("SELECT queen.worker_report(NULL, %s::text::json)::text", [encode(reports)])
 
@@ -185,7 +186,7 @@ async def _run_jobs(
     # A job that has failed or is postponed runs again only after Retry(0). So the count does not depend on the speed of
     # the test, and Postpone(0) does not run forever.
     resting: set[str] = set()
-    taken_again: list[Lease] = []
+    taken_again: list[HandlerLease] = []
     count, before = 0, -1
     try:
         while count + len(taken_again) > before:
@@ -203,7 +204,7 @@ async def _run_jobs(
     return count
 
 
-def _may_run_again(lease: Lease) -> bool:
+def _may_run_again(lease: HandlerLease) -> bool:
     if lease.outcome in (WAITING, STOPPED):
         return True
     return lease.outcome is not None and lease.outcome.kind == "retry" and lease.outcome.delay == 0

@@ -16,9 +16,9 @@ from pg_queen import NewMessage, WrongNode
 
 
 def await_waits(worker):
-    """Returns the worker's servers by their nodes, once it is connected to both."""
-    until(lambda: worker._loop and sum(it.waiter.channel.is_calling for it in worker._loop.servers) == 2)
-    return {server.node: server for server in worker._loop.servers}
+    """Returns the worker's loops by their nodes, once it is connected to both."""
+    until(lambda: worker._supervisor and sum(it.seen > 0 and it.conn.is_busy for it in worker._supervisor.loops) == 2)
+    return {loop.node: loop for loop in worker._supervisor.loops}
 
 
 def test_a_worker_on_a_proxy_warns_without_the_option(rig, name, jobs, drain, caplog):
@@ -159,7 +159,7 @@ def test_order_holds_while_a_node_joins_and_leaves(rig, cluster, name, jobs, sta
     done.set()
     count = producer.result()
     until(lambda: sum(map(len, list(seen.values()))) >= 20 * count)
-    until(lambda: len(worker._loop.servers) == 2)
+    until(lambda: len(worker._supervisor.loops) == 2)
     worker.finish()
     added.stop()
     assert list(seen.values()) == [list(range(count))] * 20
@@ -177,7 +177,7 @@ def test_a_moved_partition_waits_for_its_old_handler(rig, cluster, name, jobs, s
     worker = start(cluster=True)
     assert events.next() == (0, False)
     rig.move(key, 0, 1, patience="0")
-    until(lambda: worker._loop.slots.waiting)
+    until(lambda: worker._supervisor.slots.waiting)
     done.set()
     assert events.next() == (1, True)
 
@@ -193,24 +193,23 @@ def test_a_missing_group_is_subscribed_on_all_nodes(rig, cluster, name, jobs, st
     until(lambda: rig.on_nodes("SELECT consumer_group FROM queen.list_groups(%s)", name) == [["g"], ["g"]])
 
 
-def test_a_hung_node_keeps_no_slot(rig, name, jobs, start, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 3600)  # the take is to get there first
+def test_a_hung_node_keeps_no_slot(rig, name, jobs, start):
     seen, go = Reports(), threading.Event()
     jobs.work(name)(lambda job: seen.put(job.message) or go.wait(PATIENCE))
     worker = start(cluster=True, concurrency=1)
-    servers = await_waits(worker)
+    loops = await_waits(worker)
     rig.put(1, name, 1, 2)
     first = seen.next()
     with rig.nodes[1].hung():
         go.set()
-        until(lambda: servers[1].channel.is_calling)
+        until(lambda: loops[1].conn.is_busy)
         rig.put(0, name, 9)
         assert seen.next() == 9
     assert first + seen.next() == 3
 
 
 def test_a_hung_node_does_not_hold_up_the_stop(rig, name, jobs, start, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.loop._PARTING_TIME", 0.1)
+    monkeypatch.setattr("pg_queen._worker.supervisor._PARTING_TIME", 0.1)
     jobs.work(name)(print)
     worker = start(cluster=True, stop_timeout=3600)
     await_waits(worker)
@@ -255,7 +254,7 @@ def test_messages_flow_without_the_proxy(rig, cluster, name, jobs, start, caplog
         rig.await_nodes()
 
 
-def test_a_job_is_completed_on_the_standby_that_took_over(rig, cluster, name, jobs, start):
+def test_a_running_job_is_repeated_on_the_standby_that_took_over(rig, cluster, name, jobs, start):
     seen, go, queue, old = Reports(), threading.Event(), rig.name_on(1, name), rig.nodes[1]
     jobs.work(queue)(lambda job: seen.put(job.message) or go.wait(PATIENCE))
     pg_queen.enqueue(cluster, queue, 1, key="k")
@@ -273,7 +272,7 @@ def test_a_job_is_completed_on_the_standby_that_took_over(rig, cluster, name, jo
             return pg_queen.enqueue(cluster, queue, 2, key="k")
 
     until(enqueue)
-    assert seen.next() == 2
+    assert {seen.next(), seen.next()} == {1, 2}
     until(lambda: rig.jobs(queue) == [[], []])
 
 

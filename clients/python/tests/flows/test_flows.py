@@ -17,6 +17,7 @@ from pg_queen._steps.store import Store
 from pg_queen._worker.slots import Slots
 from pg_queen.testing import assert_enqueued, make_job, run_jobs, run_jobs_async
 
+QUICK_HEARTBEATS = '{"visibility_timeout": 1, "worker_timeout": "1 hour"}'
 HOUR = 3600
 
 
@@ -308,8 +309,8 @@ def test_a_step_outlasts_its_worker(db, q, jobs, start):
     assert wait_job(db, q.name, job_id, PATIENCE).result == 1
 
 
-def test_many_async_jobs_race_with_their_signals(db, q, jobs, start, monkeypatch, caplog):
-    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 0.01)
+def test_many_async_jobs_race_with_their_signals(db, q, jobs, start, caplog):
+    db.execute("SELECT queen.configure(%s, %s)", [q.name, QUICK_HEARTBEATS])
     charged = Reports()
 
     @jobs.work(q.name)
@@ -331,7 +332,7 @@ def test_many_async_jobs_race_with_their_signals(db, q, jobs, start, monkeypatch
 
 
 def test_a_wait_whose_answer_is_read_late_is_no_loss(db, q, jobs, start, monkeypatch, caplog):
-    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 0.01)
+    db.execute("SELECT queen.configure(%s, %s)", [q.name, QUICK_HEARTBEATS])
     unwind, watch, seen, reports = Store._unwind, Slots._watch_task, threading.Event(), Reports()
 
     def unwind_late(store, end):

@@ -50,7 +50,7 @@ def test_only_the_culprit_uses_an_attempt(db, q, jobs, start, go_on, monkeypatch
             done.extend(it.message for it in messages)
         elif error == "a timeout":
             go_on.wait()
-            next(iter(worker._loop.slots.running)).deadline = 0
+            next(iter(worker._supervisor.slots.running)).deadline = 0
             messages[0].cancelled.wait(PATIENCE)
         else:
             raise error
@@ -89,7 +89,7 @@ def test_a_call_that_hangs_keeps_only_its_own_partitions(db, q, jobs, start, go_
     push(db, q, 9, 1)
     worker = start(concurrency=1)
     until(lambda: hung)
-    next(iter(worker._loop.slots.running)).deadline = 0
+    next(iter(worker._supervisor.slots.running)).deadline = 0
     until(lambda: q.lag() == 1)
 
 

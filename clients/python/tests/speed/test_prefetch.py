@@ -1,3 +1,4 @@
+import re
 from functools import partial
 
 import pytest
@@ -5,7 +6,7 @@ from support import Reports, until
 
 import pg_queen
 from pg_queen import NewJob, NewMessage
-from pg_queen._worker.leases import Lease
+from pg_queen._worker.handler_lease import HandlerLease
 from pg_queen._worker.prefetched import Prefetched
 
 
@@ -23,8 +24,9 @@ def promised(statements):
 
 @pytest.fixture
 def no_timers(monkeypatch):
+    monkeypatch.setenv("QUEEN_PACE", "1000")
     monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 3600)
-    for name in ("server.OUTCOME_PATIENCE", "prefetched._REFILL_INTERVAL", "prefetched._LOOKAHEAD"):
+    for name in ("prefetched._REFILL_INTERVAL", "prefetched._LOOKAHEAD"):
         monkeypatch.setattr(f"pg_queen._worker.{name}", 3600)
 
 
@@ -39,22 +41,13 @@ def test_starts_after_a_heartbeat_are_confirmed_in_batches(db, q, start, started
     pg_queen.enqueue_many(db, q.name, range(300))
     worker = start(concurrency=1, prefetch=500)
     until(lambda: started)
-    worker._loop._inbox.post(worker._loop.servers[0].leases.doubt)
+    worker._supervisor.loops[0].disconnect()
     until(lambda: promised(statements) == 299)
     statements.clear()
     go_on.set()
     until(lambda: not q.messages())
     assert started == list(range(300)) and len(statements) < 30
-    assert sum(it.count('"extend"}') for it in statements) == 299
-
-
-def test_the_heartbeats_of_many_are_spread_over_several_calls(db, q, start, started, statements, no_timers):
-    pg_queen.enqueue_many(db, q.name, range(1201))
-    worker = start(concurrency=1, prefetch=10_000)
-    until(lambda: started and len(worker._loop.slots.prefetched) == 1200)
-    worker._loop._inbox.post(worker._loop.servers[0].leases.doubt)
-    until(lambda: sum(it.count('"started"') for it in statements) == 1200)
-    assert promised(statements) == 500
+    assert sum(it.count('"start":"now"') for it in statements) == 299
 
 
 def test_a_stop_gives_prefetched_jobs_back_at_once(db, q, start, started):
@@ -72,7 +65,7 @@ def test_a_cancelled_job_does_not_start(db, q, start, started, go_on, quick_hear
     worker = start(concurrency=1, prefetch=5)
     until(lambda: started)
     pg_queen.cancel_job(db, q.name, ids[1])
-    until(lambda: len(worker._loop.slots.prefetched) == 1)
+    until(lambda: len(worker._supervisor.slots.prefetched) == 1)
     go_on.set()
     until(lambda: not q.messages())
     assert started == [0, 2]
@@ -83,27 +76,27 @@ def test_an_urgent_job_overtakes_prefetched_ones(db, q, start, started, go_on):
     worker = start(concurrency=1, prefetch=4)
     until(lambda: started)
     pg_queen.enqueue(db, q.name, "urgent", priority="high")
-    until(lambda: len(worker._loop.slots.prefetched) == 4)
+    until(lambda: len(worker._supervisor.slots.prefetched) == 4)
     go_on.set()
     until(lambda: not q.messages())
     assert started == [0, "urgent", 1, 2, 3]
 
 
-@pytest.mark.parametrize("cause", ["an outage", "half an hour"])
+@pytest.mark.parametrize("cause", ["an outage", "a long silence"])
 def test_a_job_that_may_be_lost_does_not_start_after(db, q, start, started, go_on, role, no_timers, caplog, cause):
     q.create(worker_timeout="30 minutes")
     conninfo = role("consumer")
     ids = pg_queen.enqueue_many(db, q.name, range(3))
     worker = start(conninfo, concurrency=1, prefetch=5)
     until(lambda: started)
-    slots = worker._loop.slots
+    slots = worker._supervisor.slots
     if cause == "an outage":
         db.execute(f"ALTER ROLE {conninfo.removeprefix('user=')} NOLOGIN")
-        worker._loop._inbox.post(worker._loop.servers[0].disconnect)
+        worker._supervisor.loops[0].disconnect()
         until(lambda: "cannot connect" in caplog.text)
     else:
-        for lease in list(slots._parked_in):
-            lease.held_since -= 1800
+        for lease in worker._supervisor.loops[0].leases():
+            lease.cleared_at -= 3600
     pg_queen.cancel_job(db, q.name, ids[1], force=True)
     go_on.set()
     if cause == "an outage":
@@ -114,10 +107,11 @@ def test_a_job_that_may_be_lost_does_not_start_after(db, q, start, started, go_o
 
 
 def test_last_attempts_are_safe_from_a_crash_before_any_job_starts(db, q, start, started, statements, no_timers):
-    pg_queen.enqueue_many(db, q.name, [0, 1, NewJob(2, max_attempts=1)])
+    *_, last = pg_queen.enqueue_many(db, q.name, [0, 1, NewJob(2, max_attempts=1)])
     start(concurrency=1, prefetch=5)
     until(lambda: started)
-    assert promised(statements) == 1
+    asking = next(it for it in statements if '"start":"now"' in it)
+    assert re.search(f'"{last}"[^}}]*"started":false', asking)
 
 
 def test_a_job_that_must_run_alone_sends_the_prefetched_ones_back(db, q, start, started):
@@ -132,7 +126,7 @@ def test_a_job_that_must_run_alone_sends_the_prefetched_ones_back(db, q, start, 
 
 
 def test_short_leases_limit_what_is_prefetched(db, q, start, started, statements, quick_heartbeats):
-    pg_queen.enqueue_many(db, q.name, range(600))
+    pg_queen.enqueue_many(db, q.name, range(2000))
     start(concurrency=1, prefetch=10_000)
     until(lambda: sum('"started"' in it for it in statements) > 3)
     assert q.messages("ready")
@@ -163,7 +157,7 @@ def test_messages_that_arrive_one_by_one_share_batches(db, q, jobs, start, go_on
     worker = start(concurrency=1, prefetch=100)
     for n in range(7):
         pg_queen.enqueue(db, q.name, n) if kind == "work" else pg_queen.push(db, q.name, n, partition=str(n))
-        until(lambda n=n: not batches.empty() and len(worker._loop.slots.prefetched) == n)
+        until(lambda n=n: not batches.empty() and len(worker._supervisor.slots.prefetched) == n)
     go_on.set()
     assert [batches.next() for _ in range(3)] == [[0], [1, 2, 3, 4], [5, 6]]
 
@@ -185,5 +179,5 @@ def test_a_batch_has_the_jobs_of_one_node_by_priority(jobs):
     [handler], prefetched = jobs._handlers, Prefetched(10)
     for job_id, node in zip("abcdefg", [1, 2, 2, 1, 1, 2, 1], strict=True):
         taken = {"id": job_id, "priority": "high" if job_id == "g" else "low", "lease_ms": 3000, "heartbeat_ms": 1000}
-        prefetched.add([Lease(handler, taken, node)])
+        prefetched.add([HandlerLease(handler, taken, node)])
     assert ["".join(it.taken["id"] for it in prefetched.pop({handler: 0})) for _ in range(3)] == ["gad", "bcf", "e"]

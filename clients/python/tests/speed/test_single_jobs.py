@@ -8,15 +8,15 @@ from support import PATIENCE, Reports, cut_off, until
 
 import pg_queen
 from pg_queen._worker.connection import Connection
+from pg_queen._worker.loop import Loop
 
 PREPARED = "SELECT count(*) FROM pg_prepared_statements"
 
 
 @pytest.fixture(autouse=True)
 def patient(monkeypatch):
-    for name in ("waiter.OUTCOME_PATIENCE", "waiter.LONGEST_WAIT", "protocol._LONGEST_REPORTING_WAIT"):
-        monkeypatch.setattr(f"pg_queen._worker.{name}", 3600)
-    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 3600)
+    for name in ("LONGEST_WAIT", "_SHORT_WAIT"):
+        monkeypatch.setattr(f"pg_queen._worker.loop.{name}", 3600)
 
 
 @pytest.fixture
@@ -30,7 +30,15 @@ def await_sleep(db, conninfo):
 
 
 @pytest.mark.parametrize("kinds, concurrency", [("work", 10), ("work", 1), ("work_batch", 10), ("work consume", 10)])
-def test_a_message_costs_the_worker_one_statement(db, q, other, jobs, start, statements, kinds, concurrency):
+def test_a_message_costs_one_statement(db, q, other, jobs, start, statements, monkeypatch, kinds, concurrency):
+    def rest_until_due(loop, seconds, heeds_due=True):
+        """To this worker, every handler is short, however slow the machine is."""
+        until(lambda: all(lease.verdict() for lease in loop.leases()))
+        with loop.shared.slots.lock:
+            pass
+
+    monkeypatch.setattr(Loop, "rest", rest_until_due)
+
     def send_one_each():
         pg_queen.enqueue(db, q.name, 1)
         until(lambda: not q.messages())
@@ -80,14 +88,14 @@ def test_a_repeated_outcome_is_no_cause_for_a_warning(db, q, jobs, start, role, 
     await_sleep(db, conninfo)
     pg_queen.enqueue(db, q.name, 1)
     until(lambda: not q.messages())
-    waiting = worker._loop.servers[0].waiter.channel.conn.backend_pid
+    waiting = worker._supervisor.loops[0].conn.backend_pid
     db.execute("SELECT pg_terminate_backend(%s, %s)", [waiting, PATIENCE * 1000])
     worker.finish()
     assert sum('"complete"' in it for it in statements) > 1 and "no longer" not in caplog.text
 
 
 def test_an_idle_worker_stops_during_an_outage(db, q, jobs, start, role, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.loop._PARTING_TIME", 0)
+    monkeypatch.setattr("pg_queen._worker.supervisor._PARTING_TIME", 0)
     conninfo = role("consumer", "producer")
     jobs.work(q.name)(print)
     worker = start(conninfo, stop_timeout=2 * PATIENCE)
@@ -96,7 +104,7 @@ def test_an_idle_worker_stops_during_an_outage(db, q, jobs, start, role, monkeyp
     worker.finish()
 
 
-def test_behind_a_pooler_the_wait_is_not_put_off(db, q, jobs, start, role, go_on, pooled):
+def test_behind_a_pooler_a_call_sleeps_beside_a_handler(db, q, jobs, start, role, go_on, pooled):
     conninfo, reports = role("consumer", "producer"), Reports()
     jobs.work(q.name)(lambda job: reports.put(job) or go_on.wait())
     pg_queen.enqueue(db, q.name, 1)

@@ -1,13 +1,16 @@
-"""The worker of docs/reference/writing-a-worker.md. One thread runs `loop`, which decides everything and never blocks.
+"""The worker of docs/reference/writing-a-worker.md.
 
-worker                         the public class: signals, asyncio, and the thread that writes the log
-loop, inbox                    what to take and when to stop; how other threads reach it
-server, sources, waiter        the calls to one server, its queues, and its waiting connection
-leases                         what is held there, and still to be reported
-slots, task, runner, handling  what may run and for how long; where it runs; the call of a handler
-prefetched                     what was taken ahead of free slots, and which of it comes next
-step_pool                      the connections for the steps of jobs
-declaration, cluster           what is set up at the start; following the map of a cluster
-protocol, connection, health   shared with the Celery transport; `channel` is the loop's use of a connection
-witness                        the process that vouches for a pooled worker, also in Celery
+These are shared with the Celery transport:
+loop, leases, gauges           the one call that a worker repeats; a delivery that it holds; its progress
+waker, bell                    how a call, and how a thread's sleep, is ended early
+protocol, connection, health   the calls and their JSON; a connection with deadlines; health checks
+witness                        the process that vouches for a pooled worker
+
+These run an App's handlers:
+worker, supervisor             the public class; the thread that keeps the deadlines and ends the worker
+server, sources, cluster       the loop for one server; what it asks of each queue; a loop for each node
+slots, prefetched              what may run and for how long; what was taken ahead of free slots
+task, handler_lease            what takes up a slot, and each delivery in it
+runner, handling, step_pool    where handlers run; the call of a handler; the connections for its steps
+declaration, logbook           what is set up at the start; a log that cannot block
 """

@@ -14,7 +14,7 @@ from .._encoding import to_options
 from ..errors import Error, NotAllowed, sqlstate
 from .connection import Connection
 from .logbook import log
-from .protocol import Result, Session, Sources, check_version, describe_problem, identity
+from .protocol import Result, Session, Sources, check_version, describe_problem, identity, parse, start_wait
 
 # Unlike bucket_map, this needs neither the extension nor a right, and waits for no node.
 _IS_PROXY = "SELECT true FROM pg_foreign_server JOIN pg_extension ON extname = srvname WHERE srvname = 'queen_cluster'"
@@ -58,8 +58,8 @@ def introduce(
         check_version(conn, "queen_cluster")
     if is_strict:
         # This refuses a missing right and a standby before anything is changed.
-        session.start_wait(conn, names, timeout=0)
-        look = session.receive(conn)
+        start_wait(conn, session.worker, names, 0, [], 0, {})
+        look = parse(conn.receive())
         if error := missing_right(look):
             raise error
         for problem in look["problems"]:
@@ -125,7 +125,8 @@ class Problems:
         for taken in result["deliveries"] if self._taking else ():
             self._taking.pop((taken["queue"], taken.get("group")), None)
         for problem in result["problems"]:
-            name, error = (problem["queue"], problem.get("group")), problem["error"]
+            name = problem["queue"], problem.get("group")
+            error = problem["error"].removeprefix(f'could not take from queue "{name[0]}": ')
             if self._taking.get(name) != error:
                 self._taking[name] = error
                 self._log.warning("%scould not take from queue %r: %s; trying again", self._where, name[0], error)

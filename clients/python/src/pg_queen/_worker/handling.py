@@ -28,7 +28,8 @@ from .._running import own_jobs
 from .._steps import Steps, Suspended, supervise
 from .._verdicts import Fail, Postpone, Retry
 from ..errors import DecodeError, EncodeError, Error, Lost, describe, storable, warn
-from .leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING, Content, Lease, Outcome
+from .handler_lease import Content, HandlerLease
+from .leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING, Outcome
 from .logbook import log, take_reported_mark
 from .task import Task
 
@@ -109,12 +110,12 @@ def _unreadable(handler: Handler, text: str, error: Exception) -> Outcome:
     return Outcome("fail" if handler.group is None else "retry", text, exception=error)
 
 
-def _count_anew(lease: Lease, job: Job[Any]) -> None:
+def _count_anew(lease: HandlerLease, job: Job[Any]) -> None:
     job.is_last_attempt = False
     lease.taken.pop("is_last", None)
 
 
-def _delivery(lease: Lease, index: int, is_stopping: Callable[[], bool] = bool) -> Delivery[Any]:
+def _delivery(lease: HandlerLease, index: int, is_stopping: Callable[[], bool] = bool) -> Delivery[Any]:
     handler, taken, content = lease.handler, lease.taken, lease.contents[index]
     common: dict[str, Any] = {
         "queue": handler.queue,
@@ -137,8 +138,8 @@ def _delivery(lease: Lease, index: int, is_stopping: Callable[[], bool] = bool) 
         steps.test, steps.is_stopping = lease.test, is_stopping
         job: Job[Any] = Job(**common, _steps=steps, priority=taken["priority"], is_last_attempt="is_last" in taken)
         job.headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
-        if lease.gauge:
-            job._on_progress = lease.gauge.set
+        if not lease.test:
+            job._on_progress = lease.set_progress
         if job.attempt > 1:
             steps.on_reset = partial(_count_anew, lease, job)
         return job
@@ -227,7 +228,7 @@ def _undecodable(handler: Handler, error: Exception) -> Outcome:
     return _unreadable(handler, f"cannot decode the message: {describe(error)}", error)
 
 
-def _success(lease: Lease, result: object) -> Outcome:
+def _success(lease: HandlerLease, result: object) -> Outcome:
     if result is None:
         return COMPLETED
     try:
@@ -252,8 +253,8 @@ def _warn_of_own_duplicate(queue: str) -> None:
     )
 
 
-def _may_start(lease: Lease) -> bool:
-    return not lease.cancelled.is_set() and not lease.is_lost and time.monotonic() < lease.held_until
+def _may_start(lease: HandlerLease) -> bool:
+    return not lease.cancelled.is_set() and not lease.is_lost and time.monotonic() < lease.expires_at
 
 
 async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> None:
@@ -263,9 +264,7 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
         if not _may_start(lease):
             lease.outcome = UNSTARTED
             continue
-        lease.is_started = True
-        if lease.gauge:
-            lease.gauge.start(time.monotonic())
+        lease.is_started, lease.started_at = True, time.monotonic()
         try:
             jobs.append(_delivery(lease, 0, is_stopping))
             leases.append(lease)
@@ -305,7 +304,7 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
             lease.outcome = _failure(verdict)
 
 
-async def _warn_of_skipped_wait(lease: Lease, steps: Steps, is_async: bool) -> None:
+async def _warn_of_skipped_wait(lease: HandlerLease, steps: Steps, is_async: bool) -> None:
     if name := await steps.skipped_wait(is_async):
         text = (
             f"{lease} has completed without coming back to the wait {name!r}, which woke it. A handler runs again"
@@ -316,7 +315,7 @@ async def _warn_of_skipped_wait(lease: Lease, steps: Steps, is_async: bool) -> N
             warn(text)
 
 
-def _next_messages(lease: Lease, most: int) -> list[Delivery[Any]]:
+def _next_messages(lease: HandlerLease, most: int) -> list[Delivery[Any]]:
     """Stops before a message that cannot be decoded. If that is the first, the lease gets its outcome."""
     messages = []
     lease.is_started = True
@@ -334,7 +333,8 @@ async def _handle_partitions(task: Task, resolve: Resolve, is_stopping: Callable
     turn_ends = time.monotonic() + min(_LONGEST_TURN, task.leases[0].heartbeat_interval)
     parts = [[it for it in task.leases if not it.singly_until], *([it] for it in task.leases if it.singly_until)]
     has_progressed = has_warned = False
-    suspects: set[Lease] = set()  # if the turn ended before the search, the culprit would spoil the next batch, too
+    # If the turn ended before the search, the culprit would spoil the next batch, too.
+    suspects: set[HandlerLease] = set()
     while parts and not is_stopping():
         leases = [lease for lease in parts.pop() if not lease.outcome and _may_start(lease)]
         if has_progressed and time.monotonic() > turn_ends:
@@ -361,12 +361,14 @@ async def _handle_partitions(task: Task, resolve: Resolve, is_stopping: Callable
         lease.outcome = lease.outcome or UNSTARTED
 
 
-async def _call_together(task: Task, leases: list[Lease], resolve: Resolve) -> tuple[int, BaseException | None]:
+async def _call_together(
+    task: Task, leases: list[HandlerLease], resolve: Resolve
+) -> tuple[int, BaseException | None]:
     """Returns how many of the leases the batch has drawn on, and the handler's exception."""
     size = task.call_size = task.handler.batch_size or 1
     task.deadline = time.monotonic() + task.time_limit
     batch: list[Delivery[Any]] = []
-    shares: dict[Lease, int] = {}
+    shares: dict[HandlerLease, int] = {}
     for lease in leases:
         if len(batch) < size:
             batch += (messages := _next_messages(lease, size - len(batch)))
@@ -386,7 +388,7 @@ async def _call_together(task: Task, leases: list[Lease], resolve: Resolve) -> t
 
 
 async def _handle_messages(
-    task: Task, lease: Lease, resolve: Resolve, is_stopping: Callable[[], bool], turn_ends: float
+    task: Task, lease: HandlerLease, resolve: Resolve, is_stopping: Callable[[], bool], turn_ends: float
 ) -> Outcome:
     time_limit, handler = task.time_limit, task.handler
     of_first_message = (Retry, Postpone, Lost) if handler.max_partitions == 1 else (Lost,)

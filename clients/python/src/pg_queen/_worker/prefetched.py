@@ -1,15 +1,15 @@
-"""The leases taken ahead of free slots. There may be thousands, so a turn of the loop must not scan them."""
+"""The leases taken ahead of free slots. There may be thousands, so the start of one must not scan them."""
 
 from __future__ import annotations
 
 import math
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain, islice
 from time import monotonic
 
 from .._app import Handler
-from .leases import Lease
+from .handler_lease import HandlerLease
 
 MOST_PREFETCHED = 10_000
 
@@ -17,7 +17,7 @@ MOST_PREFETCHED = 10_000
 _HEARTBEATS_PER_SECOND = 2000
 
 # For one call, since the heartbeats and outcomes of running handlers wait for it.
-_LARGEST_REFILL = 500
+_LARGEST_REFILL = 1000
 
 # Slow handlers take long to free a whole batch, while urgent jobs and other queues wait in the server.
 _REFILL_INTERVAL = 0.1
@@ -31,11 +31,10 @@ class Prefetched:
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
-        self._lines: dict[Handler, list[deque[Lease]]] = {}  # one per priority; the longest unserved handler first
-        self._sizes: Counter[Handler | None] = Counter()
+        # One for each priority. The handler that has been unserved for longest comes first.
+        self._lines: dict[Handler, list[deque[HandlerLease]]] = {}
         self._size = 0
         self._capacity = limit
-        self._filled_at = -math.inf
         self._popped_at: deque[float] = deque(maxlen=_LARGEST_REFILL)
 
     def __len__(self) -> int:
@@ -46,21 +45,17 @@ class Prefetched:
         return min(max(self._capacity - self._size, 0), _LARGEST_REFILL)
 
     @property
-    def refill_at(self) -> float:
-        """When the room is worth a call of its own."""
-        return 0 if self.room >= min(self._capacity / 2, _LARGEST_REFILL) else self._filled_at + _REFILL_INTERVAL
+    def refill_in(self) -> float:
+        """After how many seconds the room is worth a call of its own."""
+        return 0 if self.room >= min(self._capacity / 2, _LARGEST_REFILL) else _REFILL_INTERVAL
 
-    def used_by(self, handler: Handler) -> int:
-        return self._sizes[None if handler.shares_takes else handler]
-
-    def add(self, leases: list[Lease]) -> None:
+    def add(self, leases: list[HandlerLease]) -> None:
         interval = min(lease.heartbeat_interval for lease in leases)
         self._capacity = min(self._capacity if self else self.limit, math.ceil(interval * _HEARTBEATS_PER_SECOND))
-        self._filled_at = monotonic()
         for lease in leases:
             self._append(lease)
 
-    def pop(self, busy: Mapping[Handler, int]) -> list[Lease]:
+    def pop(self, busy: Mapping[Handler, int]) -> list[HandlerLease]:
         """Returns the next batch of the handler that has the fewest slots, among those that may have another."""
         allowed = (it for it in self._lines if it.concurrency is None or busy[it] < it.concurrency)
         if (handler := min(allowed, key=busy.__getitem__, default=None)) is None:
@@ -70,11 +65,11 @@ class Prefetched:
         if any(lines):
             self._lines[handler] = lines
         for lease in batch:
-            self._count(lease, -1)
+            self._size -= len(lease.contents)
         self._popped_at.append(monotonic())
         return batch
 
-    def upcoming(self, handler: Handler, per_batch: int) -> Iterator[Lease]:
+    def upcoming(self, handler: Handler, per_batch: int) -> Iterator[HandlerLease]:
         """Returns the handler's leases that will start in a moment, at the recent pace."""
         since = monotonic() - _LOOKAHEAD
         while self._popped_at and self._popped_at[0] < since:
@@ -83,30 +78,26 @@ class Prefetched:
         return islice(chain(*self._lines.get(handler, ())), batches * per_batch)
 
     def remove(
-        self, handlers: Iterable[Handler] | None = None, condition: Callable[[Lease], bool] = lambda lease: True
-    ) -> list[Lease]:
-        removed: list[Lease] = []
+        self, handlers: Iterable[Handler] | None = None, condition: Callable[[HandlerLease], bool] = lambda lease: True
+    ) -> list[HandlerLease]:
+        removed: list[HandlerLease] = []
         for handler in list(self._lines if handlers is None else handlers):
             for lease in chain(*self._lines.pop(handler, ())):
-                self._count(lease, -1)
+                self._size -= len(lease.contents)
                 if condition(lease):
                     removed.append(lease)
                 else:
                     self._append(lease)
         return removed
 
-    def _append(self, lease: Lease) -> None:
+    def _append(self, lease: HandlerLease) -> None:
         if lease.handler not in self._lines:
             self._lines[lease.handler] = [deque() for _ in _RANKS]
         self._lines[lease.handler][_RANKS[lease.taken.get("priority", "medium")]].append(lease)
-        self._count(lease, 1)
-
-    def _count(self, lease: Lease, sign: int) -> None:
-        self._size += sign * len(lease.contents)
-        self._sizes[None if lease.handler.shares_takes else lease.handler] += sign * len(lease.contents)
+        self._size += len(lease.contents)
 
 
-def _pop_batch(handler: Handler, lines: list[deque[Lease]]) -> list[Lease]:
+def _pop_batch(handler: Handler, lines: list[deque[HandlerLease]]) -> list[HandlerLease]:
     """A batch is formed only when it gets a slot, so messages that arrived one by one share it. It has one node."""
     batch = [next(filter(None, lines)).popleft()]
     if handler.leases_per_task == 1:

@@ -9,13 +9,14 @@ from time import monotonic
 
 from .._app import Handler
 from ..errors import storable
-from .leases import INTERRUPTED, RUN_OUT, UNSTARTED, Lease, Outcome
+from .handler_lease import HandlerLease
+from .leases import INTERRUPTED, RUN_OUT, UNSTARTED, Outcome
 
 
 @dataclass(eq=False, slots=True)
 class Task:
     handler: Handler
-    leases: list[Lease]
+    leases: list[HandlerLease]
     cancel: Callable[[], object] | None = None
     """Cancels the coroutine of an async handler."""
     deadline: float = math.inf
@@ -43,7 +44,7 @@ class Task:
         """Its handler keeps catching Suspended. It can run no more steps, so its job need not wait for it."""
         return bool((steps := self.leases[0].steps) and steps.is_stuck)
 
-    def interrupt(self, leases: list[Lease]) -> None:
+    def interrupt(self, leases: list[HandlerLease]) -> None:
         """A batch goes on for as long as one of its jobs does."""
         for lease in leases:
             lease.cancelled.set()
@@ -52,7 +53,7 @@ class Task:
             if cancel := self.cancel:
                 cancel()
 
-    def cut_short(self, lease: Lease, stack: str = "") -> Outcome:
+    def cut_short(self, lease: HandlerLease, stack: str = "") -> Outcome:
         """The outcome after an interruption. What the handler may have caused costs an attempt, or it would recur."""
         if not lease.is_started:
             return UNSTARTED
@@ -65,7 +66,7 @@ class Task:
         return Outcome("retry", storable(text.rstrip()))
 
 
-def batches_of(leases: list[Lease]) -> list[Task]:
+def batches_of(leases: list[HandlerLease]) -> list[Task]:
     """Divides the leases of one handler among as few tasks as its batches allow."""
     handler = leases[0].handler
     size = handler.leases_per_task

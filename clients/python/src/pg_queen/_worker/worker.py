@@ -1,4 +1,4 @@
-"""The public Worker. The thread that runs it handles signals and writes the log, while the loop has its own."""
+"""The public Worker. The thread that runs it handles signals and writes the log, while others do the work."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from .._threads import quiet_signals, start_thread
 from ..errors import storable
 from .declaration import declaration_of
 from .logbook import Logbook, log
-from .loop import Loop
 from .prefetched import MOST_PREFETCHED
+from .supervisor import Supervisor
 
 
 class Worker:
@@ -65,8 +65,8 @@ class Worker:
         where = app.conninfo if conninfo is None else conninfo
         name = storable(os.path.basename("".join(sys.argv[:1]))) if name is None else to_name(name)
         self._make_declaration = partial(declaration_of, app, self._handlers, self._library, name, concurrency)
-        self._make_loop = partial(
-            Loop,
+        self._make_supervisor = partial(
+            Supervisor,
             where,
             self._handlers,
             prefetch=prefetch,
@@ -75,26 +75,31 @@ class Worker:
             cluster=cluster,
         )
         self._log = Logbook()
-        self._loop: Loop | None = None
+        self._supervisor: Supervisor | None = None
         self._is_quiet = self._is_stopping = False
         self._running: asyncio.Future[None] | None = None
+
+    @property
+    def _loop(self) -> Supervisor | None:
+        """For Django's command."""
+        return self._supervisor
 
     def quiet(self) -> None:
         """Asks the worker to take no more. Its handlers go on without a deadline, and it stays until it is stopped."""
         self._is_quiet = True
-        if self._loop:
-            self._loop.quiet()
+        if self._supervisor:
+            self._supervisor.quiet()
 
     def stop(self) -> None:
         """Asks the worker to take no more and to finish, and returns at once. Any thread or handler may call it."""
         self._is_stopping = True
-        if self._loop:
-            self._loop.stop()
+        if self._supervisor:
+            self._supervisor.stop()
 
     def run(self) -> None:
         """Works until it is stopped; in the main thread, also by SIGTERM or Ctrl-C. SIGTSTP makes it quiet."""
         with self._handling_signals():
-            self._supervise(self._prepare(None, lambda: None))
+            self._run(self._prepare(None, lambda: None))
 
     async def run_async(self) -> None:
         """Works until it is stopped, with async handlers on the running loop. Cancelling this stops it gracefully."""
@@ -123,17 +128,19 @@ class Worker:
         if self._running:
             await asyncio.shield(self._running)
 
-    def _prepare(self, event_loop: asyncio.AbstractEventLoop | None, on_started: Callable[[], None]) -> Loop:
-        if self._loop:
+    def _prepare(self, event_loop: asyncio.AbstractEventLoop | None, on_started: Callable[[], None]) -> Supervisor:
+        if self._supervisor:
             raise RuntimeError("a Worker can be run only once")
         self._warn_of_slips()
         declaration = self._make_declaration()
-        self._loop = self._make_loop(declaration, event_loop=event_loop, log=self._log, on_started=on_started)
+        self._supervisor = self._make_supervisor(
+            declaration, event_loop=event_loop, log=self._log, on_started=on_started
+        )
         if self._is_quiet:
-            self._loop.quiet()
+            self._supervisor.quiet()
         if self._is_stopping:
-            self._loop.stop()
-        return self._loop
+            self._supervisor.stop()
+        return self._supervisor
 
     def _warn_of_slips(self) -> None:
         served = len(self._handlers)
@@ -145,7 +152,7 @@ class Worker:
                 log.warning(text, handler.queue, handler.concurrency, self._concurrency)
 
     def _launch(self) -> tuple[asyncio.Future[None], asyncio.Future[None]]:
-        """Supervises in a thread. Returns futures for the worker's start and its end."""
+        """Runs in a thread. Returns futures for the worker's start and its end."""
         event_loop = asyncio.get_running_loop()
         started: asyncio.Future[None] = event_loop.create_future()
         ended: asyncio.Future[None] = event_loop.create_future()
@@ -154,18 +161,18 @@ class Worker:
             with suppress(RuntimeError):  # the application has closed its loop
                 event_loop.call_soon_threadsafe(method, value)
 
-        def supervise() -> None:
+        def run() -> None:
             try:
-                self._supervise(loop)
+                self._run(supervisor)
             except Exception as error:
-                if loop.is_started:  # the application may not look before it ends
+                if supervisor.is_started:  # the application may not look before it ends
                     log.error("the worker has stopped: %s", error)
                 tell(ended.set_exception, error)
             else:
                 tell(ended.set_result, None)
 
-        loop = self._prepare(event_loop, lambda: tell(started.set_result, None))
-        start_thread("supervisor", supervise)
+        supervisor = self._prepare(event_loop, lambda: tell(started.set_result, None))
+        start_thread("worker", run)
         return started, ended
 
     @contextmanager
@@ -179,8 +186,8 @@ class Worker:
             elif number not in (signal.SIGTERM, signal.SIGINT):
                 self.quiet()
             else:
-                if number == signal.SIGINT and self._loop and self._loop.is_stopping:
-                    self._loop.stop(at_once=True)
+                if number == signal.SIGINT and self._supervisor and self._supervisor.is_stopping:
+                    self._supervisor.stop(at_once=True)
                 self.stop()
 
         is_main = threading.current_thread() is threading.main_thread()
@@ -192,20 +199,20 @@ class Worker:
             for number, handler in previous.items():
                 signal.signal(number, handler or signal.SIG_DFL)
 
-    def _supervise(self, loop: Loop) -> None:
-        def run_loop() -> None:
+    def _run(self, supervisor: Supervisor) -> None:
+        def supervise() -> None:
             try:
-                loop.run()
+                supervisor.run()
             finally:
                 self._log.close()
 
         self._app._running_workers.add(self)
-        start_thread("worker", run_loop)
+        start_thread("supervisor", supervise)
         try:
             self._log.write_until_closed()
         finally:
-            loop.stop(at_once=True)
+            supervisor.stop(at_once=True)
             self._app._running_workers.discard(self)
-        if loop.error:
-            raise loop.error
+        if supervisor.error:
+            raise supervisor.error
         log.info("worker stopped")

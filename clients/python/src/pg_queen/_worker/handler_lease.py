@@ -1,0 +1,136 @@
+"""The lease of a delivery that goes to an App's handler."""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from itertools import repeat
+from time import monotonic
+from typing import Any, NamedTuple
+
+from .._app import Handler
+from .._own_commits import OwnCommits
+from .._steps import RunStep, Steps, Test
+from .leases import Lease, Outcome
+from .protocol import Answer, Report, Taken
+
+# A heartbeat that completes a partition's messages is applied at once, so not each call may carry one.
+_OFFSET_INTERVAL = 1.0
+
+
+class Content(NamedTuple):
+    """A message as the server sent it. It is decoded where its handler runs, so that a failure stays its own."""
+
+    id: str
+    idempotency_key: str | None
+    message: str | None
+    payload: str | None
+    headers: str | None
+
+
+def _contents(taken: Taken) -> list[Content]:
+    get: Callable[[str], Any] = taken.get
+    if "id" in taken:
+        return [Content(taken["id"], get("idempotency_key"), get("message"), get("payload"), get("headers"))]
+    arrays = get("idempotency_keys"), get("messages"), get("payloads"), get("headers")
+    return list(map(Content, taken["ids"], *(array or repeat(None) for array in arrays)))
+
+
+class HandlerLease(Lease):
+    run_step: RunStep | None = None
+    test: Test | None = None
+    steps: Steps | None = None
+
+    done = 0
+    """How many messages of a log are done. The outcome is that of the next one."""
+    singly_until = 0
+    """The messages before this index are not batched, to find one that fails."""
+    outcome: Outcome | None = None
+    """As the handler has left it. It is reported when its task ends."""
+    final_report: Report | None = None
+    is_concluded = False
+    is_started = False
+    was_cancelled = False
+    """The server has given that as the reason for the loss."""
+    has_run_out = False
+    """No heartbeat came in time. The server may still honour it, if nobody else has taken the message."""
+    is_touched = False
+    """The handler's own transaction has completed some of it, and may still hold its lock."""
+    ended_at = -math.inf
+    """When that transaction completed all of it. Infinite while its statement runs."""
+    _recorded = 0
+    _recorded_at = 0.0
+
+    def __init__(self, handler: Handler, taken: Taken, node: int | None = None) -> None:
+        super().__init__(taken)
+        self.handler, self.node = handler, node
+        self.contents = _contents(taken)
+        self.subject: object = taken.get("id") or (handler, taken["partition"])
+        """Equal for leases that must not run beside each other."""
+        self.commits = OwnCommits(taken.get("server_run"))
+        self.cancelled = threading.Event()
+
+    @property
+    def offset(self) -> int:
+        return self.taken["offset"] + min(self.done, len(self.contents) - 1)
+
+    @property
+    def is_ended(self) -> bool:
+        """If so, it is no surprise that the lease is gone. A later heartbeat that succeeds proves a rollback."""
+        is_suspended = self.steps and (self.steps.waits_in_progress or self.steps.end)
+        return self.ended_at > self.extended_at or bool(is_suspended)
+
+    @contextmanager
+    def touching(self) -> Iterator[None]:
+        self.is_touched = True
+        yield
+
+    @contextmanager
+    def ending(self) -> Iterator[None]:
+        self.is_touched, self.ended_at = True, math.inf
+        try:
+            yield
+        finally:
+            self.ended_at = monotonic()
+
+    def renew(self, sent_at: float, lease_ms: int) -> None:
+        """The last tenth of what is left is the handler's time to stop. The call may have slept before its take."""
+        now = monotonic()
+        self.expires_at = now + (sent_at + lease_ms / 1000 - now) * 0.9
+
+    def report(self, outcome: Outcome) -> Report:
+        report = self.new_report(outcome.kind)
+        if self.handler.group is not None and outcome.kind != "complete":
+            report["offset"] = self.offset
+        if committed := self.commits.to_json():  # after the offset, which a running handler may advance
+            report["committed"] = committed
+        if outcome.text is not None:
+            report["result" if outcome.kind == "complete" else "error"] = outcome.text
+        if outcome.delay is not None:
+            report["delay"] = round(float(outcome.delay), 6)
+        self.add_run_time(report)
+        return report
+
+    def verdict(self) -> Report | None:
+        return self.final_report
+
+    def heartbeat(self) -> Report:
+        report = super().heartbeat()
+        if self.done and self.offset > self.taken["offset"] + self._recorded:
+            if monotonic() > max(self._recorded_at, self.cleared_at) + min(_OFFSET_INTERVAL, self.heartbeat_interval):
+                report["offset"] = self.offset
+                if committed := self.commits.to_json():
+                    report["committed"] = committed
+        return report
+
+    def note_extension(self, report: Report, answer: Answer, sent_at: float) -> None:
+        super().note_extension(report, answer, sent_at)
+        if "offset" in report:
+            self._recorded, self._recorded_at = report["offset"] - self.taken["offset"], sent_at
+
+    def __str__(self) -> str:
+        if self.handler.group is None:
+            return f"job {self.taken['id']} of queue {self.handler.queue!r}"
+        return f"offset {self.offset} in partition {self.taken['partition']!r} of queue {self.handler.queue!r}"
