@@ -266,7 +266,6 @@ def test_ignore_completes_and_reject_requeues_or_fails(app, prefork):
 def test_what_cannot_be_run_is_a_dead_letter_and_the_worker_lives(app, solo):
     garbage = {"task": "add", "body": "e3s="}
     cases = [
-        ({"task": "unknown"}, "NotRegistered: the worker has no task unknown"),
         ({"task": "add", "args": 1}, '"args" must be an array'),
         ({"order": 1}, "the message is not a task"),
         (garbage, "DecodeError"),
@@ -278,6 +277,15 @@ def test_what_cannot_be_run_is_a_dead_letter_and_the_worker_lives(app, solo):
         query = "SELECT last_error FROM queen.get_job(%s, %s) WHERE state = 'dead' AND attempts = 1"
         assert error in until(lambda: sql(query, solo.queue, job_id))[0][0]  # noqa: B023
     assert app.send_task("add", [1, 1], queue=solo.queue).get(PATIENCE) == 2
+
+
+def test_an_unregistered_task_is_postponed_without_an_attempt_or_a_result(app, solo):
+    result = app.send_task("unknown", queue=solo.queue)
+    job = until(lambda: (job := job_of(solo.queue, result))["last_error"] and job)
+    assert job["last_error"] == "postponed: celery.exceptions.NotRegistered: the worker has no task unknown"
+    assert app.send_task("add", [1, 1], queue=solo.queue).get(PATIENCE) == 2
+    assert (job["attempts"], result.state) == (0, "PENDING")
+    sql("SELECT queen.cancel_job(%s, %s)", solo.queue, job["message_id"])
 
 
 def test_a_task_that_kills_its_process_ends_as_a_dead_letter(app, prefork):

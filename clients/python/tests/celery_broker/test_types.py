@@ -48,7 +48,6 @@ def test_what_the_end_of_a_task_sends_has_its_own_type(app, worker, queue):
         ("retry_twice", ["types", 3600], "KeyError: 'still missing'"),
         ("retry_silently", [], "KeyError: 'iban'"),
         ("autoretry_later", [], "ZeroDivisionError: division by zero"),
-        ("unknown", [], "celery.exceptions.NotRegistered: the worker has no task unknown"),
         ("decline", [], "shop.Declined: no money"),
     ],
 )

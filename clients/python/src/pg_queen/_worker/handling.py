@@ -115,35 +115,37 @@ def _count_anew(lease: HandlerLease, job: Job[Any]) -> None:
     lease.taken.pop("is_last", None)
 
 
-def _delivery(lease: HandlerLease, index: int, is_stopping: Callable[[], bool] = bool) -> Delivery[Any]:
+def _job(lease: HandlerLease, is_stopping: Callable[[], bool]) -> Job[Any]:
+    """Each job comes here, and ** would double the cost of a constructor."""
+    handler, taken, [content] = lease.handler, lease.taken, lease.contents
+    codec, token = handler.codec, taken["lease"]
+    message, headers = _message(handler, content), from_json(content.headers) if content.headers else {}
+    headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
+    steps = lease.steps = Steps(
+        lease.run_step, content.id, token, handler.queue, lease.node, codec, lease.cancelled, lease.commits,
+        "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None,
+    )
+    steps.test, steps.is_stopping = lease.test, is_stopping
+    job: Job[Any] = Job(
+        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], cancelled=lease.cancelled,
+        node=lease.node, _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=token,
+        _completing=lease.ending, _codec=codec, _commits=lease.commits, priority=taken["priority"],
+        is_last_attempt="is_last" in taken, _steps=steps, _on_progress=None if lease.test else lease.set_progress,
+    )
+    if job.attempt > 1:
+        steps.on_reset = partial(_count_anew, lease, job)
+    return job
+
+
+def _log_message(lease: HandlerLease, index: int) -> Message[Any]:
     handler, taken, content = lease.handler, lease.taken, lease.contents[index]
-    common: dict[str, Any] = {
-        "queue": handler.queue,
-        "message": _message(handler, content),
-        "headers": from_json(content.headers) if content.headers else {},
-        "attempt": taken["attempt"],
-        "node": lease.node,
-        "cancelled": lease.cancelled,
-        "_id": content.id,
-        "_idempotency_key": content.idempotency_key or content.id,
-        "_token": taken["lease"],
-        "_completing": lease.ending if index == len(lease.contents) - 1 else lease.touching,
-        "_codec": handler.codec,
-        "_commits": lease.commits,
-    }
-    if handler.group is None:
-        place = content.id, taken["lease"], handler.queue, lease.node
-        marks = "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None
-        steps = lease.steps = Steps(lease.run_step, *place, handler.codec, lease.cancelled, lease.commits, *marks)
-        steps.test, steps.is_stopping = lease.test, is_stopping
-        job: Job[Any] = Job(**common, _steps=steps, priority=taken["priority"], is_last_attempt="is_last" in taken)
-        job.headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
-        if not lease.test:
-            job._on_progress = lease.set_progress
-        if job.attempt > 1:
-            steps.on_reset = partial(_count_anew, lease, job)
-        return job
-    return Message(**common, group=handler.group, partition=taken["partition"], offset=taken["offset"] + index)
+    message, headers = _message(handler, content), from_json(content.headers) if content.headers else {}
+    return Message(
+        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], cancelled=lease.cancelled,
+        node=lease.node, _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=taken["lease"],
+        _completing=lease.ending if index == len(lease.contents) - 1 else lease.touching, _codec=handler.codec,
+        _commits=lease.commits, group=taken["group"], partition=taken["partition"], offset=taken["offset"] + index,
+    )
 
 
 def _wrap(wrappers: ExitStack, handler: Handler, deliveries: list[Delivery[Any]]) -> None:
@@ -258,15 +260,17 @@ def _may_start(lease: HandlerLease) -> bool:
 
 
 async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> None:
-    leases, jobs = [], []
-    task.deadline = time.monotonic() + task.time_limit
+    leases: list[HandlerLease] = []
+    jobs: list[Delivery[Any]] = []
+    now = time.monotonic()
+    task.deadline = now + task.time_limit
     for lease in task.leases:
         if not _may_start(lease):
             lease.outcome = UNSTARTED
             continue
-        lease.is_started, lease.started_at = True, time.monotonic()
+        lease.is_started, lease.started_at = True, now
         try:
-            jobs.append(_delivery(lease, 0, is_stopping))
+            jobs.append(_job(lease, is_stopping))
             leases.append(lease)
         except Exception as undecodable:
             lease.outcome = _undecodable(lease.handler, undecodable)
@@ -279,7 +283,7 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
         _warn_of_own_duplicate(task.handler.queue)
     results: list[Any] = [None] * len(jobs)
     if task.handler.batch_size is None:
-        results = [result]
+        results[0] = result
     elif isinstance(result, BaseException):
         error = result
     elif isinstance(result, list) and len(result) == len(jobs):
@@ -287,7 +291,8 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
     elif isinstance(result, list):
         error = ValueError(f"the handler returned {len(result)} results for {len(jobs)} jobs")
     failure = None if error is None else _failure(error)
-    for lease, value in zip(leases, results, strict=True):
+    for index, lease in enumerate(leases):
+        value = results[index]
         steps, raised = lease.steps, error or (value if isinstance(value, BaseException) else None)
         assert steps
         if steps.end:
@@ -317,11 +322,11 @@ async def _warn_of_skipped_wait(lease: HandlerLease, steps: Steps, is_async: boo
 
 def _next_messages(lease: HandlerLease, most: int) -> list[Delivery[Any]]:
     """Stops before a message that cannot be decoded. If that is the first, the lease gets its outcome."""
-    messages = []
+    messages: list[Delivery[Any]] = []
     lease.is_started = True
     try:
         for index in range(lease.done, min(lease.done + most, len(lease.contents))):
-            messages.append(_delivery(lease, index))
+            messages.append(_log_message(lease, index))
     except Exception as undecodable:
         if not messages:
             lease.outcome = _undecodable(lease.handler, undecodable)

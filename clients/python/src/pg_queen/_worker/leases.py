@@ -86,7 +86,8 @@ class Lease:
 
     @property
     def needs_permission(self) -> bool:
-        return self.must_ask or monotonic() >= min(self.cleared_at + self.heartbeat_interval, self.expires_at)
+        now = monotonic()
+        return self.must_ask or now >= self.expires_at or now >= self.cleared_at + self.heartbeat_interval
 
     def renew(self, sent_at: float, lease_ms: int) -> None:
         self.expires_at = sent_at + lease_ms / 1000

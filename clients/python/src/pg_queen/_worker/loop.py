@@ -35,6 +35,8 @@ _WAKE_INTERVAL = 5.0
 _PROMPT_CALL = 0.002
 # Handlers that began together tend to end together, and then share a call.
 GATHERING = 0.001
+# A full worker looks again after this time, so the handlers that end before it need not wake its thread.
+FIRST_NAP = 0.005
 # The characters of results and errors in one call. More could take longer than its deadline, each time.
 _LARGEST_CALL = 8 << 20
 # Longer than it takes to give up on a statement and on several hosts.
@@ -221,9 +223,11 @@ class Loop(ABC, Generic[L]):
 
     def rest(self, seconds: float, heeds_due: bool = True) -> None:
         assert self.bell
-        self._sleeps_until = until = monotonic() + seconds
-        while not self.is_over and (left := min(until, self.due_at if heeds_due else inf) - monotonic()) > 0:
-            self.bell.wait(left)
+        until = monotonic() + seconds
+        self._sleeps_until = min(until, monotonic() + FIRST_NAP) if self.more else until
+        while not self.is_over and monotonic() < (end := min(until, self.due_at if heeds_due else inf)):
+            self.bell.wait(min(end, self._sleeps_until) - monotonic())
+            self._sleeps_until = until
         self._sleeps_until = 0
 
     def _prepare(self) -> None:

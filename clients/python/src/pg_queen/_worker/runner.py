@@ -8,8 +8,9 @@ import math
 import sys
 import threading
 import traceback
-from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager, nullcontext, suppress
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import nullcontext, suppress
 from functools import partial
 from queue import SimpleQueue
 from time import monotonic
@@ -66,10 +67,11 @@ def _inherited_context() -> contextvars.Context:
     return context
 
 
-def _own_flask_context() -> AbstractContextManager[object]:
+async def _handle_in_flask(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> None:
     """Flask's extensions keep a session in the application context, so handlers must not share that of the worker."""
-    flask = sys.modules.get("flask")
-    return flask.current_app.app_context() if flask and flask.has_app_context() else nullcontext()
+    flask = sys.modules["flask"]
+    with flask.current_app.app_context() if flask and flask.has_app_context() else nullcontext():
+        await handle(task, resolve, is_stopping)
 
 
 class Runner:
@@ -90,23 +92,32 @@ class Runner:
         self._on_finish = on_finish
         self._is_stopping = is_stopping
         self._context = _inherited_context()
-        self._for_threads: SimpleQueue[Task | None] = SimpleQueue()
+        self._queued: deque[Task] = deque()
+        self._calls: SimpleQueue[bool] = SimpleQueue()  # each wakes an idle thread; false ends it
+        self._is_calling = False
         self._threads: list[threading.Thread] = []
         self._coroutines: set[asyncio.Task[None]] = set()  # the loop itself keeps only weak references
         self._unstarted: dict[Task, bool] = {}  # the thread that pops a task decides whether it runs
 
     def start(self, tasks: list[Task], busy: int) -> None:
         """Starts the tasks at once. busy counts those in progress, with these."""
+        coroutines = []
         for task in tasks:
             if not task.handler.is_async:
                 if len(self._threads) < busy:
                     self._threads.append(start_thread(str(len(self._threads) + 1), self._serve))
-                self._for_threads.put(task)
+                self._queued.append(task)
             else:
+                coroutines.append(task)
                 self._unstarted[task] = True
                 self._note_loop_user(task.handler)
-        if coroutines := [task for task in tasks if task.handler.is_async]:
+        self._call_thread()
+        if coroutines:
             self._get_loop().call_soon_threadsafe(self._start_coroutines, coroutines, context=self._context.copy())
+
+    @property
+    def has_unstarted(self) -> bool:
+        return bool(self._queued or self._unstarted)
 
     def ping(self) -> None:
         if self._loop and self.loop_users and self.pinged_at == math.inf:
@@ -122,7 +133,7 @@ class Runner:
 
     def close(self) -> None:
         for _ in self._threads:
-            self._for_threads.put(None)
+            self._calls.put(False)
         deadline = monotonic() + _THREADS_END_WITHIN
         for thread in self._threads if _django.is_loaded() else ():  # Django's tests drop their database next
             join_thread(thread, max(0, deadline - monotonic()))
@@ -137,22 +148,37 @@ class Runner:
         if handler not in self.loop_users:
             self.loop_users |= {handler}
 
-    async def _handle(self, task: Task, resolve: Resolve) -> None:
-        with _own_flask_context():
-            await handle(task, resolve, self._is_stopping)
+    def _handle(self, task: Task, resolve: Resolve) -> Coroutine[Any, Any, None]:
+        return (_handle_in_flask if "flask" in sys.modules else handle)(task, resolve, self._is_stopping)
+
+    def _call_thread(self) -> None:
+        """Each thread wakes the next, so short handlers cost no switch of threads."""
+        if self._queued and not self._is_calling:
+            self._is_calling = True
+            self._calls.put(True)
 
     def _serve(self) -> None:
-        while task := self._for_threads.get():
-            task.thread = threading.get_ident()
-            context = self._context.copy()
-            context.run(_task_of_thread.set, task)
-            try:
-                context.run(run_now, self._handle(task, self._resolve_on_loop))
-            except BaseException:
-                log.exception("could not handle %s", task.leases[0])
-            self._on_finish(task)
-            del task, context  # an idle thread must not keep large messages alive
+        while self._calls.get():
+            self._is_calling = False
+            while self._queued and self._run_next():
+                pass
         _django.close_connections()
+
+    def _run_next(self) -> bool:
+        try:
+            task = self._queued.popleft()
+        except IndexError:
+            return False
+        self._call_thread()
+        task.thread = threading.get_ident()
+        context = self._context.copy()
+        context.run(_task_of_thread.set, task)
+        try:
+            context.run(run_now, self._handle(task, self._resolve_on_loop))
+        except BaseException:
+            log.exception("could not handle %s", task.leases[0])
+        self._on_finish(task)
+        return True
 
     async def _resolve_on_loop(self, awaitable: Awaitable[Any]) -> Any:
         """For an async handler that a decorator has disguised as a plain function."""

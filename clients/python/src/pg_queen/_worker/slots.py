@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import math
 import threading
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterable
 from time import monotonic
 from typing import Protocol
@@ -34,8 +34,6 @@ _PUT_OFF = 5.0
 
 
 class _Owner(Protocol):
-    """Its methods are called with the lock."""
-
     takes_no_more: bool
 
     def run_tasks(self, tasks: list[Task]) -> None: ...
@@ -61,8 +59,8 @@ class Slots:
         self._log = log
         self._owner = owner
         self._subjects: dict[object, Task] = {}  # of all handlers that have not returned
-        self._used: Counter[Handler] = Counter()  # by running and waiting tasks
-        self._running_of: Counter[Handler] = Counter()
+        self._used: defaultdict[Handler, int] = defaultdict(int)  # by running and waiting tasks
+        self._running_of: defaultdict[Handler, int] = defaultdict(int)
         self._is_giving_up = self._has_losses = False
 
     @property
@@ -145,7 +143,7 @@ class Slots:
                     del self._subjects[lease.subject]
             if self.waiting or self.prefetched:
                 self.admit()
-            self._offer_room()
+        self._offer_room()  # without the lock, which the loop that it wakes needs next
 
     def give_up(self) -> None:
         """Tells all handlers to stop, and gives their messages back after the grace."""

@@ -23,6 +23,7 @@ from ..errors import Error, NotAllowed, Outdated
 from . import health
 from .bell import Bell
 from .cluster import FOLLOW_INTERVAL, Nodes
+from .loop import FIRST_NAP
 from .protocol import pace_option
 from .runner import Runner
 from .server import ServerLoop
@@ -104,6 +105,8 @@ class Supervisor:
             self.fail(Error(f"cannot start a handler: {error}"))
 
     def note_room(self, seconds: float) -> None:
+        if self._runner.has_unstarted:  # they are about to run, and if they are as short, all share a call
+            seconds = max(seconds, FIRST_NAP)
         is_due = self.is_stopping or (self.burst and self.slots.is_empty)
         for loop in self.loops:
             if is_due:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from time import monotonic
 
 from .._app import Handler
@@ -26,10 +26,10 @@ class Task:
     """The id of the thread of a plain handler."""
     call_size: int = 1
     """The number of a log's messages in the handler's latest call."""
+    time_limit: float = field(init=False)
 
-    @property
-    def time_limit(self) -> float:
-        return self.handler.timeout or self.leases[0].taken.get("time_limit_ms", math.inf) / 1000
+    def __post_init__(self) -> None:
+        self.time_limit = self.handler.timeout or self.leases[0].taken.get("time_limit_ms", math.inf) / 1000
 
     @property
     def is_interrupted(self) -> bool:

@@ -51,14 +51,10 @@ class Job(NamedTuple):
     receipt: str
     queue: str
     attempt: int
-    lease: float
     idempotency_key: str
     headers: str | None
     payload: str | None
-    heartbeat: float = 0
-    alone: float = 0
     time_limit: float = 0
-    is_last: bool = False
     after_crash: bool = False
     is_needed: bool = False
     has_steps: bool = False
@@ -71,14 +67,10 @@ class Job(NamedTuple):
             taken["lease"],
             taken["queue"],
             taken["attempt"],
-            taken["lease_ms"] / 1000,
             taken.get("idempotency_key", taken["id"]),
             taken.get("headers"),
             taken.get("payload"),
-            taken["heartbeat_ms"] / 1000,
-            taken.get("alone_ms", 0) / 1000,
             taken.get("time_limit_ms", 0) / 1000,
-            "is_last" in taken,
             "after_crash" in taken,
             "is_needed" in taken,
             "has_steps" in taken,

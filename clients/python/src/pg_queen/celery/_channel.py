@@ -12,6 +12,8 @@ from time import monotonic
 from typing import Any, NamedTuple, Protocol
 
 import kombu.message
+from celery import signals
+from celery.exceptions import NotRegistered
 from kombu.exceptions import ChannelError, OperationalError
 from kombu.transport.base import StdChannel, to_rabbitmq_queue_arguments
 
@@ -19,20 +21,21 @@ from .._verdicts import Postpone, Retry
 from ..errors import DecodeError, NotAllowed, describe, storable
 from . import _calls, _ending, _format, _ignored, _migration, _node, _publishing, _tasks
 from ._calls import Entry
+from ._consuming import ConsumerLoop
 from ._database import Database
 from ._format import NoPriority, Parts
-from ._leases import REVOKED, Lease
+from ._leases import REVOKED, TaskLease
 from ._log import logger
-from ._loop import Loop
-from ._protocol import take_one
 from ._replies import replies_for
 from ._routing import Binding, is_built_in, is_per_consumer, is_reply_address, is_worker_direct, router_for
 from ._settings import Settings
 from ._slots import call_later
-from ._sources import Feed, Intake, Target, screen
+from ._sources import Feed, Intake, Target, screen, take_one
 
 Callback = Callable[["Message"], None]
 Arguments = dict[str, Any] | None
+
+_UNKNOWN_DELAY = 10
 
 
 class Transport(Protocol):
@@ -48,7 +51,7 @@ class Transport(Protocol):
         ...
 
     @property
-    def loop(self) -> Loop:
+    def loop(self) -> ConsumerLoop:
         ...
 
     def add_feed(self, queue: str, feed: Feed) -> None:
@@ -66,7 +69,7 @@ class Declared(NamedTuple):
 
 class Message(kombu.message.Message):
     def __init__(self, channel: Channel, parts: Parts, tag: str, redelivered: bool = False) -> None:
-        self.lease: Lease | None = None
+        self.lease: TaskLease | None = None
         self.jobs_in = parts.jobs_in
         self.put_back: Callable[[], None] | None = None
         self.decode_error: BaseException | None = None
@@ -98,10 +101,7 @@ class Message(kombu.message.Message):
 def _why_rejected(message: Message) -> str:
     """Celery rejects a message while it handles the exception that says why."""
     error = message.decode_error or sys.exc_info()[1]
-    name = message.headers.get("task")
-    if isinstance(error, KeyError) and error.args == (name,):
-        return storable(f"celery.exceptions.NotRegistered: the worker has no task {name}")
-    if isinstance(error, KeyError | TypeError) and name is None and _node.in_worker():
+    if isinstance(error, KeyError | TypeError) and message.headers.get("task") is None and _node.in_worker():
         return 'InvalidTaskError: the message is not a task, such as {"task": "NAME", "args": [], "kwargs": {}}'
     return describe(error) if error else "rejected by its consumer"
 
@@ -298,9 +298,9 @@ class Channel(StdChannel):
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
         if prefetch_size:
             self.database.warn_ignored([("prefetch_size", "use prefetch_count")])
-        self._intake.prefetch = prefetch_count
-        if self._intake.consumers:
-            self._transport.loop.wake()
+        before, self._intake.prefetch = self._intake.prefetch, prefetch_count
+        if self._intake.consumers and prefetch_count != before:
+            self._transport.loop.hurry(0)
 
     def basic_consume(
         self, queue: str, no_ack: bool, callback: Callback, consumer_tag: str, arguments: Arguments = None, **_: Any
@@ -316,7 +316,7 @@ class Channel(StdChannel):
             self.database.warn_ignored([("auto_delete and exclusive", hint)])
         if takes_jobs:
             self._intake.consumers[queue] = lambda lease: self._on_job(lease, no_ack, callback)
-            self._intake.has_changed = True
+            self._intake.queues = tuple(self._intake.consumers)
             if self._intake not in loop.mailbox.intakes:
                 loop.serve(_node.node_using(self._transport))
                 loop.mailbox.intakes += (self._intake,)
@@ -339,14 +339,15 @@ class Channel(StdChannel):
             return
         if feed := self._transport.feeds.get(queue):
             feed.consumer = None
+            self._transport.loop.wake()
         intake = self._intake
         if not intake.consumers.pop(queue, None):
             return
-        intake.has_changed = True
+        intake.queues = tuple(intake.consumers)
         for lease in intake.unacked.copy():
             if lease.job.queue == queue and lease.on_settle is None:  # its consumer has not got it
                 lease.settle("requeue")
-        self._transport.loop.wake_soon()
+        self._transport.loop.wake()
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Message | None:
         loop = self._transport.loop
@@ -360,16 +361,13 @@ class Channel(StdChannel):
         while True:
             loop.flush()
             now = monotonic()
-            if not (jobs := take_one(self.database, queue)):
+            if not (taken := take_one(self.database, queue)):
                 return None
-            lease = Lease(loop.leases, jobs[0], now)
-            screen(self.database, [lease])
-            if lease.is_open:
-                lease.may_start()
-                loop.leases.hold(lease)
-                loop.wake()
-                if message := self._from_job(lease, no_ack):
-                    return message
+            screen(self.database, [lease := TaskLease(taken)])
+            loop.adopt(lease, now)
+            loop.wake()
+            if message := self._from_job(lease, no_ack):
+                return message
 
     def _on_entry(self, feed: Feed, no_ack: bool, callback: Callback, work_queue: str | None, entry: Entry) -> bool:
         if message := self._from_entry(feed, entry, no_ack, work_queue):
@@ -403,7 +401,7 @@ class Channel(StdChannel):
             self._unacked[entry.id] = message
         return message
 
-    def _from_job(self, lease: Lease, no_ack: bool) -> Message | None:
+    def _from_job(self, lease: TaskLease, no_ack: bool) -> Message | None:
         is_moved = not _node.in_worker() and _migration.is_migrating()
         try:
             parts = _format.decode(lease.job, (_migration.settings_of_app() if is_moved else self.settings).codec)
@@ -435,8 +433,8 @@ class Channel(StdChannel):
             lease.on_settle = partial(self._unacked.pop, lease.job.receipt, None)
         return message
 
-    def _on_job(self, lease: Lease, no_ack: bool, callback: Callback) -> None:
-        if message := self._from_job(lease, no_ack):
+    def _on_job(self, lease: TaskLease, no_ack: bool, callback: Callback) -> None:
+        if (message := self._from_job(lease, no_ack)) and not self._postpone_if_unknown(lease, message):
             try:
                 callback(message)
             except OperationalError:
@@ -451,7 +449,26 @@ class Channel(StdChannel):
                 logger.exception("Job %s of queue %r cannot be run, and is dead", lease.job.id, lease.job.queue)
                 lease.settle("fail", describe(error))
             if not lease.is_watched and lease.is_open:
-                lease.may_start()
+                lease.start_unasked()
+
+    def _postpone_if_unknown(self, lease: TaskLease, message: Message) -> bool:
+        """During a deployment, only the new workers know a new task. Celery would store a failure as its result."""
+        node = self._transport.loop.node
+        consumer = node and node.controller.consumer
+        if not consumer or getattr(consumer.task_consumer, "channel", None) is not self:
+            return False
+        fields = message.headers
+        if "task" not in fields:  # version 1 of Celery's protocol has everything in the body
+            with suppress(Exception):
+                fields = dict(message.decode())
+        name = fields.get("task")
+        if not isinstance(name, str) or name in consumer.strategies:
+            return False
+        reason = storable(f"celery.exceptions.NotRegistered: the worker has no task {name}")
+        lease.settle("postpone", reason, delay=_UNKNOWN_DELAY)
+        logger.warning("Task %r is not registered, so job %s is postponed", name, lease.job.id)
+        signals.task_unknown.send(consumer, message=message, exc=NotRegistered(name), name=name, id=fields.get("id"))
+        return True
 
     def message_to_python(self, message: Message) -> Message:
         return message

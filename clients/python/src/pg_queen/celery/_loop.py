@@ -1,487 +1,365 @@
-"""The thread that takes messages for a connection's consumers and reports what became of them.
+"""The worker's loop, for a connection's consumers.
 
-It goes on while a task blocks Celery's main thread, and rides out the loss of the database, so that Celery need not
-restart its consumer and running tasks keep their jobs. It runs none of the application's code, not even its logging.
+Its thread goes on while a task blocks Celery's main thread, and rides out the loss of the database, so that Celery need
+not restart its consumer and running tasks keep their jobs. It runs none of the application's code, nor its logging.
 """
 
 from __future__ import annotations
 
-import atexit
-import os
-import threading
-import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
-from math import inf
+from logging import ERROR
 from time import monotonic
 from typing import Any, NamedTuple
 
-import psycopg
-from celery import signals
-
-from .._retries import backoff
-from .._threads import start_thread
-from .._worker.health import Logins
-from .._worker.protocol import LONGEST_WAIT, OUTCOME_PATIENCE, Report, Result, Taken
-from ..errors import Error, NotAllowed, translate
-from . import _log, _node
-from ._calls import Job
+from .._worker.connection import Connection
+from .._worker.loop import Loop, Offer
+from .._worker.protocol import (
+    Answer,
+    Report,
+    Result,
+    Session,
+    Sources,
+    Taken,
+    check_version,
+    describe_problem,
+    identity,
+    pace_option,
+)
+from .._worker.waker import Waker
+from ..errors import NotAllowed
+from . import _node, _result_calls
 from ._database import Database, is_permanent
-from ._leases import Lease, Leases
+from ._leases import LOCK_NOT_AVAILABLE, TaskLease
+from ._log import warn_later
 from ._mailbox import Mailbox
-from ._protocol import Protocol, refusal
-from ._replies import replies_for
-from ._sources import Feed, Intake, Target, screen
-from ._waiter import Bell, Waiter
+from ._routing import is_worker_direct, router_for
+from ._sources import BATCH, Feed, FeedLease, Intake, refusal, screen
 
-# How long outcomes and free slots are collected, so that one commit serves several tasks.
+# Celery's retries bring their own delays and attempts. These count for tasks whose process was lost.
+_DEFAULTS = {"work": {"max_delivery_attempts": 10, "retry_delay": "1 second"}}
+
+# How long free room is collected in a backlog, so that one commit serves several tasks.
 _LINGER = 0.005
-# The length of a wait that leaves out a source and cannot be woken.
-_SHORT_WAIT = 0.25
-# How often a source is asked while the wait in progress does not cover it.
-_STOPGAP = 0.025
-# After a command or broadcast, waits take nothing for so long, since they would have to give the next one back.
-_FEED_PAUSE = 1.0
-_IDLE_EXIT = 10.0
-_FLUSH_TIMEOUT = 10.0
-# Longer than it takes to give up on a statement and on several hosts.
-_STUCK_AFTER = 180.0
+# How long a command may wait while the worker is full, or stopping.
+_COMMAND_PATIENCE = 0.2
+_STAND_BACK = 5
+_MOST_FORMER = 1000
 
 
-class _Offer(NamedTuple):
-    """The slots of a wait."""
+class Wishes(NamedTuple):
+    """What a call depends on, apart from the room for jobs."""
 
-    intake: Intake
-    slots: int
-    made_at: float
+    queues: tuple[tuple[str, ...], ...]
+    feeds: tuple[Feed, ...]
+    is_stopping: bool
+    is_closed: bool
 
 
-class Loop:
+class TaskLoop(Loop[TaskLease | FeedLease]):
+    """ConsumerLoop says when it runs."""
+
+    mailbox: Mailbox
+
     def __init__(self, database: Database) -> None:
-        self.pid = os.getpid()
-        self.leases = Leases(self.wake, self.wake_soon)
-        self.mailbox = Mailbox(self.attend)
+        super().__init__(database.new_connection(), Session())
         self.node: _node.Node | None = None
-        self._database = database
-        self._lifecycle = threading.RLock()
-        self._reported = threading.Event()
-        self._bell: Bell | None = None
-        self._due = inf
-        self._next_stopgap = 0.0
-        self._has_taken = False
-        self._offer: _Offer | None = None
-        self._no_offer_until = 0.0
-        # The latest deliveries, whose outcomes the next wait is to carry, and until when it is put off for them.
-        self._awaited: list[Lease] = []
-        self._put_off_until = 0.0
-        self._may_put_off = False
-        # Reports that give back what a wait has leased of a feed. A fetch takes those messages, at most once.
-        self._of_feeds: list[Report] = []
-        self._is_closed = False
-        self._turned_at = monotonic()
-        self._pinged_at = inf
-        self._logins = Logins()
-        self._trouble: str | None = "the worker is starting"
+        self.database = database
+        self.is_closed = False
+        self.offered: Wishes | None = None
+        self._declared: list[str] = []
+        self._pace: dict[str, int] = {}
+        self._sources: tuple[object, Sources] = None, Sources()
+        self._takers: list[Intake] = []
+        self._is_ready = True
+        self._logged: set[str] = set()
+        # By job: those that are held, and tasks that have outlasted their lease, which must not run again.
+        self._current: dict[str, TaskLease] = {}
+        self._former: dict[str, TaskLease] = {}
 
-    # ---- for other threads ----
+    @property
+    def is_wanted(self) -> bool:
+        mailbox = self.mailbox
+        has_sources = bool(mailbox.intakes) or not all(feed.is_for_replies for feed in mailbox.feeds)
+        return not self.is_closed and (self.node is not None or (mailbox.is_attended and has_sources))
 
-    def serve(self, node: _node.Node | None) -> None:
-        if node:
-            self.node, node.loop = node, self
+    def tasks(self) -> list[TaskLease]:
+        return list(self._current.copy().values())
 
-    def attend(self) -> None:
-        """A consumer wants messages."""
-        replies_for(self._database).serve(self.mailbox)
-        self.wake()
+    def wishes(self) -> Wishes:
+        intakes, feeds = (self.mailbox.intakes, self.mailbox.feeds) if self.is_wanted else ((), ())
+        consumed = [feed for feed in feeds if feed.consumer and not feed.is_for_replies]
+        for feed in consumed:
+            feed.was_full |= feed.room <= 0
+        queues, feeds = tuple(it.queues for it in intakes), tuple(it for it in consumed if it.room > 0)
+        return Wishes(queues, feeds, bool(self.node and self.node.is_stopping), self.is_closed)
 
-    def wake(self) -> None:
-        if (bell := self._bell) and self.node:
-            bell.ring()  # a worker's thread stays until nothing is left, so signal handlers need no lock
-            return
-        with self._lifecycle:
-            if self._bell is None:
-                if not self._is_needed():
-                    self._due = inf
-                    return
-                self._bell, self._turned_at = Bell(), monotonic()
-                _running.add(self)
-                start_thread("loop", partial(self._run, self._bell))
-            self._bell.ring()
+    # ---- the call ----
 
-    def wake_soon(self) -> None:
-        if self._due == inf:
-            self._due = monotonic() + _LINGER
-            self.wake()
+    def new_waker(self) -> Waker:
+        return Waker(self.session.worker, self._borrow)
 
-    def call_soon(self, call: Callable[[], object]) -> None:
-        self.mailbox.calls.append(call)
-        self.mailbox.announce()
+    @contextmanager
+    def _borrow(self) -> Iterator[Connection]:
+        with self.database.precedence(), self.database.connection() as conn:
+            yield conn
 
-    def why_not_live(self) -> str | None:
-        now = monotonic()
-        if self._bell and now > self._turned_at + _STUCK_AFTER:
-            return "the worker's loop is stuck"
-        if reason := self._logins.why_not_live(not self.leases.is_empty):
-            return reason
-        # During an outage, Celery's main thread may be waiting to send.
-        if not self.node or self.node.may_block or self._is_closed or self.leases.is_cut_off:
-            self._pinged_at = inf
-        elif self._pinged_at == inf:
-            self._pinged_at = now
-            self.call_soon(self._answer_ping)
-        return "Celery's main thread is stuck" if now > self._pinged_at + _STUCK_AFTER else None
+    def _queues(self) -> list[str]:
+        return [queue for intake in self.mailbox.intakes for queue in intake.queues]
 
-    def _answer_ping(self) -> None:
-        self._pinged_at = inf
+    def round(self) -> None:
+        if not (self.error or self.is_stopping) and (queues := self._queues()):
+            self.must_declare |= queues != self._declared
+        super().round()
 
-    def why_not_ready(self) -> str | None:
-        return "the worker is not consuming" if self._is_closed else self._trouble
+    def declare(self) -> None:
+        node, queues, shared = self.node, self._queues(), router_for(self.database).shared_queues
+        if not self.is_introduced:
+            self._pace = pace_option()
+            check_version(self.conn, "queen")
+            # A worker whose results are refused would make a dead letter of every task that it runs.
+            if node and node.results_queue:
+                self.database.run(_result_calls.WAIT, _result_calls.wait_parameters(node.results_queue, [], 0), 0)
+        who = identity("celery", node.controller.hostname, node.slots) if node else identity("kombu", None, 1)
+        sources = [{"queue": queue, "any_kind": is_worker_direct(queue) or queue in shared} for queue in queues]
+        self._log_problems(self.session.declare(self.conn, {**who, "sources": sources, "defaults": _DEFAULTS}))
+        self._declared = queues
 
-    def flush(self) -> None:
-        """Waits until the outcomes are recorded. A worker waits only at its end, as its pool must be looked after."""
-        deadline = monotonic() + _FLUSH_TIMEOUT
-        while not self.node and monotonic() < deadline:
-            self._reported.clear()
-            if not self.leases.has_outcomes:
-                return
-            self._due = 0
-            self.wake()
-            self._reported.wait(1)
+    def offer(self) -> Offer:
+        self.offered = None  # until the wishes are read, any change makes the call due
+        self.offered = wishes = self.wishes()
+        if wishes.is_stopping:
+            self._give_back()
+            for feed in wishes.feeds:  # the server delivers nothing to a stopping worker
+                feed.is_ready = True
+        intakes = [it for it in self.mailbox.intakes if it.queues] if wishes.queues else []
+        self._takers = takers = [it for it in intakes if it.room > 0]
+        room = max(min(it.room for it in takers), 1) if takers else 0
+        slots = room or len(wishes.feeds)
+        # A pooler takes a silence for a death unless there is a witness, and even prefork's main process runs hooks.
+        may_block = not (self.node and self.node.is_prefork and self.conn.is_direct)
+        options: dict[str, Any] = {"batch_size": BATCH, "may_block": may_block, **self._pace}
+        may_sleep = not self._has_errands(wishes)
+        if self.node and room:
+            slots, options["ahead"] = 0, room
+        elif not self.node and slots and self._is_ready:
+            may_sleep = False
+        elif not self.node:  # its consumer may stop draining during the sleep
+            options["look"] = True
+        return Offer(self._sources_of(takers, wishes.feeds), slots, options, len(takers) < len(intakes), may_sleep)
 
-    def close(self) -> None:
-        """The thread stays for as long as tasks are running."""
-        self._is_closed = True
-        self.flush()
-        self.wake()
+    def _sources_of(self, intakes: list[Intake], feeds: tuple[Feed, ...]) -> Sources:
+        if (key := ([it.queues for it in intakes], feeds)) != self._sources[0]:
+            pairs: list[tuple[str, str | None]] = [(queue, None) for queues in key[0] for queue in queues]
+            self._sources = key, Sources(dict.fromkeys(pairs + [(it.target.queue, it.target.group) for it in feeds]))
+        return self._sources[1]
 
-    def finish(self) -> None:
-        """Gives back what is left. In a warm shutdown, waits for the database for as long as a lease may be valid."""
-        self._is_closed = True
-        for lease in self.leases.held():
-            lease.abandon()
-        self.wake()
-        # Even if nothing is held, a take may be under way.
-        deadline = monotonic() + (1 if self.leases.is_empty and self.leases.is_cut_off else _FLUSH_TIMEOUT)
-        while self in _running and (monotonic() < deadline or self._is_worth_waiting()):
-            time.sleep(0.1 if self.leases.is_cut_off else 0.005)
-        _running.discard(self)
-        _log.flush()
-        if not self.leases.is_empty:
-            _log.logger.warning("The outcomes of some jobs could not be recorded; they count as lost with this worker")
+    def _has_errands(self, wishes: Wishes) -> bool:
+        """Does anything wait for the end of the call?"""
+        if len(self.held) > len(self._current) or any(it.is_ready for it in wishes.feeds):
+            return True
+        if any(it.arrivals for it in self.mailbox.intakes):
+            return True
+        return (self.is_closed or not self.node) and self.has_outcomes
 
-    def _is_worth_waiting(self) -> bool:
-        is_warm = self.node is not None and not _node.is_terminating()
-        return is_warm and not all(lease.has_expired for lease in self.leases.held())
+    @property
+    def has_outcomes(self) -> bool:
+        return any(lease.outcome and not lease.is_withheld for lease in self.tasks())
 
-    # ---- the thread ----
-
-    def _is_wanted(self) -> bool:
-        return not self._is_closed and (self.node is not None or (self.mailbox.is_attended and bool(self._sources())))
-
-    def _is_needed(self) -> bool:
-        return self._is_wanted() or not self.leases.is_empty or bool(self._offer or self._of_feeds)
-
-    def _run(self, bell: Bell) -> None:
-        protocol = self._protocol = Protocol(self._database)
-        waiter = self._waiter = Waiter(self._database, protocol, self._on_waited)
-        with self._database.precedence():
-            self._turn_while_needed(bell)
-            if self.pid != os.getpid():
-                return
-            with suppress(Error, psycopg.Error):
-                if protocol.is_spoken:
-                    protocol.session.state = "stopped"
-                    protocol.report()
-                    waiter.finish(bell)
-            waiter.close()
-            protocol.session.witness.close()
-        bell.close()
-        with self._lifecycle:
-            if self._bell is None:
-                _running.discard(self)
-
-    def _turn_while_needed(self, bell: Bell) -> None:
-        failures, needed_at = 0, monotonic()
-        # Unlike a thread, a greenlet lives on in a child that a task has forked, where it must not act for the worker.
-        while self.pid == os.getpid():
-            now = self._turned_at = monotonic()
-            if self._is_needed():
-                needed_at = now
-            elif (self._is_closed or now >= needed_at + _IDLE_EXIT) and self._retire():
-                return
+    def rest(self, seconds: float, heeds_due: bool = True) -> None:
+        if heeds_due and self.offered and not self.is_over:
             try:
-                self._work()
-                if self._is_closed and not self._is_needed():
-                    continue
-                until = min(self._plan_wait(), self._next_duty(), needed_at + _IDLE_EXIT)
-                self._trouble = self._protocol.awaited_update
-                if ready := self._waiter.sleep(bell, min(until, now + 1) if failures else until):
-                    for source in self._sources():
-                        source.is_ready |= not ready.isdisjoint(source.targets)
-                if failures:
-                    _log.warn_later("Connected to the broker again")
-                    self._logins.note(None)
-                failures = 0
-            except Exception as error:
-                failures += 1
-                if self.pid == os.getpid():
-                    self._recover(translate(error) or error, failures)
+                self.run_errands(self.offered.feeds)
+            except Exception as error:  # they use another connection, whose trouble must not hold up heartbeats
+                self._tell(error)
+                seconds = max(seconds, 1)
+            if self.offered.feeds and (self.more or self.is_stopping):
+                seconds = _COMMAND_PATIENCE if self.is_stopping else min(seconds, _COMMAND_PATIENCE)
+        super().rest(seconds, heeds_due)
 
-    def _retire(self) -> bool:
-        with self._lifecycle:
-            if not self._is_needed():
-                self._bell, self._due = None, inf
-            return self._bell is None
-
-    def _sources(self) -> list[Intake | Feed]:
-        return [*self.mailbox.intakes, *(feed for feed in self.mailbox.feeds if not feed.is_for_replies)]
-
-    def _recover(self, error: Exception, failures: int) -> None:
-        self.leases.unanswered()
-        self._logins.note(error)
-        self._trouble = "the database cannot be used"  # anybody may ask, and the error names hosts and roles
-        for source in self._sources():
-            source.is_ready = True
-        if is_permanent(error) and self._is_wanted() and not self.mailbox.calls:
-            self.mailbox.raise_soon(error)
-        elif failures & (failures - 1) == 0:
-            _log.warn_later("Cannot use the broker, trying again: %s", error)
-        time.sleep(backoff(failures, 5.0 if self.leases.is_empty else 1.0))
-
-    def _work(self) -> None:
-        # Somebody may be waiting for a result, and no other outcome is about to come.
-        if monotonic() >= self._due or (self._due != inf and self.leases.has_results and self.leases.is_idle):
-            self._due = inf
-        if self.node and self.node.is_stopping:
-            self._stop_taking()
-        if self.leases.is_cut_off and self._protocol.is_spoken:
-            self._report(even_nothing=True)
-            self._waiter.end_soon()  # it may be waiting on a server that is no more
-        self._declare()
-        if self._of_feeds:
-            answers = self._protocol.report(self._of_feeds)["answers"]
-            self._of_feeds = [it for it, to in zip(self._of_feeds, answers, strict=True) if to["status"] == "locked"]
-        self._report_and_take()
+    def run_errands(self, feeds: tuple[Feed, ...]) -> None:
         for intake in self.mailbox.intakes:
             if intake.arrivals:
-                screen(self._database, intake.arrivals)
+                screen(self.database, intake.arrivals)
                 intake.inbox.extend(intake.arrivals)
                 intake.arrivals = []
                 self.mailbox.announce()
-        for feed in self._feeds():
-            if feed.is_ready and feed.room > 0:
+        for feed in feeds:
+            if feed.is_ready and feed.consumer:
                 self._fetch(feed)
-        if not self.node:
-            self._reported.set()
-        self._database.pool.close_spares()
-
-    def _report_and_take(self) -> None:
-        were_quick = bool(self._awaited) and not any(lease.is_open for lease in self._awaited)
-        if were_quick or monotonic() >= self._put_off_until:
-            self._awaited = []
-        intakes = self._intakes()
-        if offer := self._offer:
-            if intakes != [offer.intake] or offer.intake.is_ready or self._room(offer.intake) < offer.slots:
-                self._waiter.end_soon()
-        elif len(intakes) == 1 and (were_quick or not intakes[0].is_ready) and self._may_offer(intakes[0]):
-            self._wait_with_slots(intakes[0])
-        takers = [it for it in intakes if it.is_ready and self._may_take(it) and not it.arrivals]
-        for intake in takers:
-            self._take(intake)
-        if not takers and ((self._due == inf and not self._awaited) or monotonic() >= self.leases.next_duty()):
-            self._report()
-
-    def _room(self, intake: Intake) -> int:
-        return intake.room if monotonic() >= self.leases.no_takes_until else 0
-
-    def _may_carry(self) -> bool:
-        """A task that runs in this process could block it, and strand what a wait takes."""
-        if not self.node or not self._waiter.can_carry or monotonic() < self._no_offer_until:
-            return False
-        return self.node.is_prefork or self.leases.is_idle
-
-    def _may_offer(self, intake: Intake) -> bool:
-        if self._awaited or intake.arrivals or not self._may_carry():
-            return False
-        return self._room(intake) > 0 and not any(feed.is_ready for feed in self._feeds())
-
-    def _wait_with_slots(self, intake: Intake) -> None:
-        """Reports, sleeps and takes in a single call."""
-        offer = self._offer = _Offer(intake, max(intake.room, 1), monotonic())
-        intake.is_ready, self._due = False, inf
-        targets = intake.targets.union(*(feed.targets for feed in self._feeds()))
-        self._waiter.start(targets, LONGEST_WAIT, offer.slots, self.leases.reports_for_wait())
-
-    def _on_waited(self, result: Result | None) -> None:
-        offer, self._offer, self._may_put_off = self._offer, None, True
-        if not offer:
-            return
-        self.leases.end_wait(result["answers"] if result else None)
-        if not result:
-            self.leases.unanswered()
-            offer.intake.is_ready = True
-            return
-        if of_feeds := [it for it in result["deliveries"] if "group" in it]:
-            self._of_feeds += [{"lease": it["lease"], "outcome": "requeue"} for it in of_feeds]
-            for feed in self._feeds():
-                feed.is_ready |= any(it["queue"] == feed.target.queue for it in of_feeds)
-        offer.intake.is_ready |= "more" in result
-        self._receive(offer.intake, [it for it in result["deliveries"] if "group" not in it], offer.made_at)
-
-    def _stop_taking(self) -> None:
-        """Other workers need not wait for the prefetched tasks until the running ones are done."""
-        for lease in self.leases.held():
-            if lease.promise():
-                lease.settle("requeue")
-        if not self._protocol.session.state:
-            self._protocol.session.state = "stopping"
-            self._report(even_nothing=self._protocol.is_spoken)
-
-    def _is_worker(self) -> bool:
-        return bool(self.node or self.mailbox.intakes or not self.leases.is_empty)
-
-    def _declare(self) -> None:
-        protocol = self._protocol
-        for intake in self.mailbox.intakes:
-            if intake.has_changed and intake.consumers and not protocol.session.state:
-                protocol.session.declare_at = 0
-            if intake.has_changed:
-                intake.refresh()
-        if protocol.is_due_to_declare and self._is_worker():
-            was_spoken = protocol.is_spoken
-            protocol.declare(self.node, [queue for it in self.mailbox.intakes for queue, _ in it.sources.pairs])
-            if protocol.is_spoken and not was_spoken:
-                self._waiter.end_soon()
-
-    def _intakes(self) -> list[Intake]:
-        is_taking = self._is_wanted() and self._protocol.is_spoken and not self._protocol.session.state
-        return [intake for intake in self.mailbox.intakes if intake.targets] if is_taking else []
-
-    def _feeds(self) -> list[Feed]:
-        return [it for it in self.mailbox.feeds if it.consumer and not it.is_for_replies] if self._is_wanted() else []
-
-    def _may_take(self, source: Intake | Feed) -> bool:
-        if isinstance(source, Feed):
-            return source.room > 0
-        has_room = source.is_hungry or (source.room > 0 and self._due == inf)
-        return has_room and not self._offer and monotonic() >= self.leases.no_takes_until
-
-    def _report(self, even_nothing: bool = False) -> None:
-        now, batch = monotonic(), self.leases.batch()
-        if batch or even_nothing:
-            self.leases.answered(batch, self._protocol.report([report for _, report in batch])["answers"], now)
-
-    def _take(self, intake: Intake) -> None:
-        self._due = inf
-        now, batch, slots = monotonic(), self.leases.batch(), max(intake.room, 1)
-        result = self._protocol.take(intake.sources, slots, [report for _, report in batch])
-        self.leases.answered(batch, result["answers"], now)
-        intake.is_ready = len(result["deliveries"]) == slots or "more" in result
-        self._receive(intake, result["deliveries"], now)
-        if (error := refusal(result, len(intake.targets))) and not intake.has_changed:
-            self.mailbox.raise_soon(error)
-
-    def _receive(self, intake: Intake, deliveries: list[Taken], asked_at: float) -> None:
-        # Only once after each wait, or a backlog would keep the worker from hearing of commands.
-        puts_off, self._may_put_off = self._may_put_off and self._may_carry(), False
-        self._has_taken = bool(deliveries)
-        for delivery in deliveries:
-            if lease := self.leases.admit(Job.of(delivery), asked_at):
-                lease.on_release = partial(self._release, intake, lease)
-                intake.unacked.add(lease)
-                intake.arrivals.append(lease)
-                if self._is_closed or lease.job.queue not in intake.consumers:
-                    lease.settle("requeue")
-                elif not self.node:
-                    lease.may_start()  # only a Celery worker asks before it starts a job
-        if puts_off:
-            self._awaited, self._put_off_until = intake.arrivals[:], monotonic() + OUTCOME_PATIENCE
-
-    def _release(self, intake: Intake, lease: Lease) -> None:
-        intake.unacked.discard(lease)
-        self.wake_soon()
-        if intake.is_hungry and (bell := self._bell):
-            bell.ring()
+        self.database.pool.close_spares()
 
     def _fetch(self, feed: Feed) -> None:
         try:
-            feed.fetch(self._database)
+            feed.fetch(self.database)
         except NotAllowed as error:
             if not _node.in_worker():
                 raise
             feed.consumer = None
-            self._database.warn_once("This worker gets no commands", error)
+            self.database.warn_once("This worker gets no commands", error)
         if feed.unread:
-            self._no_offer_until = monotonic() + _FEED_PAUSE
             self.mailbox.announce()
 
-    def _next_duty(self) -> float:
-        alone_until = self.leases.no_takes_until
-        return min(
-            self._due,
-            monotonic() + _STOPGAP if self._of_feeds else inf,
-            self.leases.next_duty(),
-            self._protocol.session.declare_at if self._is_worker() else inf,
-            alone_until if alone_until > self._turned_at else inf,
-        )
+    def complain(self, error: Exception | None) -> None:
+        if error is None:
+            return warn_later("Connected to the broker again")
+        for lease in self.tasks():
+            was_overdue, lease.is_overdue = lease.is_overdue, lease.has_expired
+            if lease.is_overdue and not was_overdue and (on_loss := lease.on_loss):
+                on_loss()
+        self._tell(error)
 
-    def _plan_wait(self) -> float:
-        """Lets the waiter sleep on the sources that were found empty. Returns when there is more to do."""
-        now, waiter, mailbox = monotonic(), self._waiter, self.mailbox
-        sources: list[Intake | Feed] = [*self._intakes(), *self._feeds()]
-        if self._awaited:
-            return now if any(it.is_ready and self._may_take(it) for it in sources) else self._put_off_until
-        empty = [source for source in sources if not source.is_ready]
-        is_worker = self._protocol.is_spoken
-        if not (is_worker or self.node or mailbox.bell) and (mailbox.drain_ends is None or mailbox.has_mail()):
-            empty = []
-        if (empty or is_worker) and not waiter.is_waiting:
-            targets = frozenset[Target]().union(*(source.targets for source in empty))
-            seconds = LONGEST_WAIT if is_worker else self._patience(len(empty) == len(sources))
-            if seconds > _STOPGAP:
-                waiter.start(targets, seconds)
-        if any(source.is_ready and self._may_take(source) for source in sources):
-            return now
-        uncovered = [source for source in empty if not waiter.covers(source.targets)]
-        if not uncovered:
-            return inf
-        # While tasks keep coming, each report takes the next ones, which is cheaper than to wait for each.
-        is_busy = self._has_taken and all(isinstance(source, Intake) for source in uncovered)
-        if not is_busy:
-            waiter.end_soon()
-        if now < self._next_stopgap:
-            return self._next_stopgap
-        self._next_stopgap = now + (_LINGER if is_busy else _STOPGAP)
-        for source in uncovered:
-            source.is_ready = True
-        return now
+    def _tell(self, error: Exception) -> None:
+        if is_permanent(error) and self.is_wanted and not self.mailbox.calls:
+            self.mailbox.raise_soon(error)
+        elif self.failures & (self.failures + 1) == 0:
+            warn_later("Cannot use the broker, trying again: %s", error)
 
-    def _patience(self, are_all: bool) -> float:
-        """The server logs each wait that is broken off, so a program that asks only once waits only for that long."""
-        if not are_all:
-            # No wait covers them all, and a long one would be broken off at once.
-            return _SHORT_WAIT
-        if self.mailbox.is_persistent or self.mailbox.bell or self.node:
-            return LONGEST_WAIT
-        return round(min((self.mailbox.drain_ends or 0) - monotonic() - 2 * _STOPGAP, LONGEST_WAIT), 3)
+    def _log_problems(self, result: Result) -> None:
+        for problem in result["problems"]:
+            if "group" not in problem and (text := describe_problem(problem)) not in self._logged:
+                self._logged.add(text)
+                warn_later("Cannot use %s", text)
 
+    # ---- deliveries ----
 
-_running: set[Loop] = set()
+    def receive(self, result: Result, sent_at: float) -> None:
+        assert self.offered
+        feeds = {feed.target[:2]: feed for feed in self.offered.feeds}
+        self._is_ready = bool(result["deliveries"]) or "is_ready" in result
+        for taken in result["deliveries"]:
+            if "group" in taken:
+                self.hold(FeedLease(taken, feeds[taken["queue"], taken["group"]]), sent_at)
+                self.hurry(0)
+            elif lease := self._admit(taken, sent_at):
+                self._assign(lease)
+        if any("alone_ms" in taken for taken in result["deliveries"]):
+            self._give_back()
+        if result["problems"]:
+            self._log_problems(result)
+            for problem in result["problems"]:
+                if feed := feeds.get((problem["queue"], problem.get("group", ""))):
+                    feed.is_ready = True  # a group that has expired is created again by its next fetch
+            refused = {it["queue"]: it for it in result["problems"] if it["sqlstate"] in ("42501", "42809")}
+            for queues in (it.queues for it in self._takers):
+                if queues and refused.keys() >= set(queues) and not self.mailbox.calls:
+                    self.mailbox.raise_soon(refusal([refused[queues[0]]]))
 
+    def _admit(self, taken: Taken, sent_at: float) -> TaskLease | None:
+        """Returns the lease, if the job is to be run."""
+        if earlier := self._current.get(taken["id"]):
+            self._lose(earlier, is_cancelled=False)
+        lease, former = TaskLease(taken), self._former.get(taken["id"])
+        if former and former.is_lost and lease.job.after_crash and lease.job.attempt == former.job.attempt + 1:
+            del self._former[lease.job.id]
+            former.taken, former.job, former.received_at = taken, lease.job, monotonic()
+            former.is_lost = former.is_marked = False
+            self.adopt(former, sent_at)
+            return None
+        self.hold(lease, sent_at)
+        if former and former.is_running:
+            lease.settle("requeue", "an earlier run of this task has not ended yet", delay=_STAND_BACK)
+            return None
+        self._former.pop(lease.job.id, None)
+        lease.must_ask |= lease.is_fragile
+        return lease
 
-@signals.worker_shutdown.connect
-def _on_shutdown(sender: Any, **_: Any) -> None:
-    """A worker that restarts itself after SIGHUP, or runs in multiprocessing, would not get as far as _on_exit."""
-    if node := _node.node_of(sender):
-        for loop in list(_running):
-            if loop.node is node and loop.pid == os.getpid():
-                loop.finish()
-        node.end_health_checks()
+    def _assign(self, lease: TaskLease) -> None:
+        consuming = [it for it in self._takers if lease.job.queue in it.consumers]
+        if self.is_closed or not consuming:
+            return lease.settle("requeue")
+        intake = max(consuming, key=lambda it: it.room)
+        lease.on_release = partial(self._release, intake, lease)
+        intake.unacked.add(lease)
+        if lease.asks:
+            lease.on_answer = partial(self._pass_on, intake, lease)
+        else:
+            self._pass_on(intake, lease)
 
+    def _pass_on(self, intake: Intake, lease: TaskLease) -> None:
+        lease.on_answer = None
+        intake.arrivals.append(lease)
+        if not self.node:
+            lease.must_ask = False
+            lease.start_unasked()
 
-@atexit.register
-def _on_exit() -> None:
-    for loop in list(_running):
-        if loop.pid == os.getpid():
-            loop.finish()
+    def _release(self, intake: Intake, lease: TaskLease) -> None:
+        intake.unacked.discard(lease)
+        self.note_room(0 if intake.is_hungry else _LINGER)
+
+    def _give_back(self) -> None:
+        """Other workers can have the prefetched tasks, while this one stops or runs a task alone."""
+        for lease in self.tasks():
+            if lease.is_open and lease.asks != "alone" and lease.promise():
+                lease.settle("requeue")
+                self.start(lease)
+
+    def adopt(self, lease: TaskLease, sent_at: float) -> None:
+        """Holds a job that is under way, and tells the server at once."""
+        lease.is_released, lease.asks = True, "now"
+        self.hold(lease, sent_at)
+        self.hurry(0)
+
+    def hold(self, lease: TaskLease | FeedLease, sent_at: float) -> None:
+        super().hold(lease, sent_at)
+        if isinstance(lease, TaskLease):
+            self._current[lease.job.id] = lease
+
+    def forget(self, lease: TaskLease | FeedLease) -> None:
+        super().forget(lease)
+        if isinstance(lease, TaskLease) and self._current.get(lease.job.id) is lease:
+            del self._current[lease.job.id]
+
+    def start(self, lease: TaskLease | FeedLease) -> None:
+        if isinstance(lease, TaskLease) and (on_answer := lease.on_answer):
+            on_answer()
+
+    def finish(self, lease: TaskLease | FeedLease) -> None:
+        # Somebody may be waiting for its result or its next step, and no other outcome is about to come.
+        is_awaited = isinstance(lease, TaskLease) and (lease.results or "send" in (lease.outcome or ()))
+        if self.is_closed or (is_awaited and not any(it.is_open for it in self.tasks())):
+            self.hurry(0)
+        else:
+            super().finish(lease)
+
+    # ---- answers ----
+
+    def hear(self, lease: TaskLease | FeedLease, report: Report, answer: Answer) -> None:
+        status = answer["status"]
+        if isinstance(lease, FeedLease):
+            if status == "done":
+                lease.feed.add(lease.entries, self.database)
+                self.mailbox.announce()
+            return
+        job = lease.job
+        if "error" in answer and status == "lost":
+            warn_later("Job %s in queue %r: %s", job.id, job.queue, answer["error"])
+        elif "error" in answer and status != "locked" and answer["sqlstate"] != LOCK_NOT_AVAILABLE:
+            text = "The report on job %s in queue %r was refused: %s"
+            warn_later(text, job.id, job.queue, answer["error"], level=ERROR)
+        if status in ("done", "retrying", "dead"):
+            self._remember(lease)
+        elif status == "locked" and lease.asks == "now" and not lease.is_released:
+            lease.settle("requeue")  # the tasks behind it must not wait for that transaction
+            self.start(lease)
+        elif status not in ("held", "locked"):
+            # A cancellation with force leaves no trace, but nothing else ends a fresh lease.
+            self._lose(lease, status == "cancelled" or (lease.is_fresh and "error" not in answer))
+
+    def _lose(self, lease: TaskLease, is_cancelled: bool) -> None:
+        if not is_cancelled and lease.is_dispatched and not (lease.is_fresh or lease.is_repeated):
+            warn_later("The lease of job %s in queue %r has run out", lease.job.id, lease.job.queue)
+        lease.is_cancelled, lease.is_lost = is_cancelled, True
+        self.forget(lease)
+        self._remember(lease)
+        lease.release()
+        for callback in (lease.on_loss, lease.on_answer):
+            if callback:
+                callback()
+
+    def _remember(self, lease: TaskLease) -> None:
+        if lease.is_running or (lease.is_lost and lease.is_dispatched):
+            self._former[lease.job.id] = lease
+            if len(self._former) > _MOST_FORMER:
+                del self._former[min(self._former, key=lambda job: self._former[job].is_running)]

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from math import inf
 from time import monotonic
 
+from .._worker.bell import Bell
 from ._sources import Feed, Intake
-from ._waiter import Bell
 
 
 class Mailbox:
@@ -87,7 +87,8 @@ class Mailbox:
                     if feed.consumer(feed.unread.popleft()):
                         delivered = True
                         break
-                if feed.is_ready and feed.consumer and not feed.unread and self.bell:
+                if feed.consumer and not feed.unread and self.bell and (feed.is_ready or feed.was_full):
+                    feed.was_full = False
                     self._wake()
             for intake in self.intakes:
                 delivered |= self._deliver_jobs(intake, deadline)

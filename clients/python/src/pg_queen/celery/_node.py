@@ -17,6 +17,7 @@ from celery.exceptions import WorkerTerminate
 
 from .._threads import quiet_signals
 from .._worker import health
+from .._worker.protocol import pace_option
 from ._internals import refuse_unknown
 
 _nodes: WeakSet[Node] = WeakSet()
@@ -41,6 +42,7 @@ class _Loop(Protocol):
 class Node:
     def __init__(self, controller: Any) -> None:
         refuse_unknown(get_implementation(controller.pool_cls))
+        pace_option()  # refuses an invalid one
         self.controller = controller
         # Celery's consumer gets a new one each time that it restarts.
         self.loop: _Loop | None = None

@@ -53,9 +53,9 @@ def _relay(from_children: socket.socket) -> None:
 
 def _hear(receipt: str, write: Write | None) -> bool:
     if (lease := lease_of(receipt)) and write:
-        lease.leases.progressed(lease, write)
-    elif lease:
-        lease.stored_progress = lease.progress
+        lease.set_state(write)
+    elif lease and lease.states:
+        lease.states.stored = lease.states.latest
     return lease is not None
 
 
@@ -74,7 +74,7 @@ def tell(receipt: str, write: Write) -> bool:
 
 def _hear_reading(receipt: str, reading: Reading) -> None:
     if lease := lease_of(receipt):
-        lease.gauge.set(reading)
+        lease.set_progress(reading)
 
 
 def _forward(to_main: socket.socket, bell: threading.Event) -> None:

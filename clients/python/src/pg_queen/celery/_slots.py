@@ -10,7 +10,7 @@ from itertools import islice
 from time import monotonic
 from typing import Protocol
 
-from ._leases import Lease
+from ._leases import TaskLease
 from ._node import Node
 from ._pool import Pool
 
@@ -19,7 +19,7 @@ _LONGEST_TURN = 0.01
 
 
 class _Task(Protocol):
-    lease: Lease
+    lease: TaskLease
 
     def dispatch(self) -> bool:
         ...
@@ -45,9 +45,6 @@ class Slots:
         self._waiting: deque[_Task] = deque()
         self._advancing = threading.Lock()
         self._is_called = False
-        # The task that waits for the others to end, or that they wait for, and until when.
-        self._alone: _Task | None = None
-        self._alone_until = 0.0
 
     def add(self, task: _Task) -> None:
         self._waiting.append(task)
@@ -86,12 +83,10 @@ class Slots:
         for task in list(islice(self._waiting, max(self.pool.size - len(self.running), 0))):
             lease = task.lease
             if lease.is_open and not self.node.is_stopping:
-                if not self._has_turn(task):
-                    break
                 # A greenlet may never let the loop record its start, and a redelivered task may have killed a worker.
-                if not lease.may_start(lease.at_most_once and (self.pool.is_green or lease.job.is_redelivery)):
-                    if lease.job.alone:
-                        break
+                if lease.at_most_once and not lease.is_marked and (self.pool.is_green or lease.job.is_redelivery):
+                    lease.must_ask = True
+                if not lease.may_start():
                     continue
             self._waiting.remove(task)
             self._start(task)
@@ -101,25 +96,8 @@ class Slots:
     def _start(self, task: _Task) -> None:
         if task.lease.is_open and not self.node.is_stopping:
             self.running.add(task)
-            if task.lease.job.alone:
-                self._keep_alone(task)
             if task.dispatch():
                 return
         task.skip_task()
         if semaphore := self.node.controller.semaphore:
             semaphore.release()
-
-    def _has_turn(self, task: _Task) -> bool:
-        if self._alone in self.running and monotonic() < self._alone_until:
-            return False
-        if not task.lease.job.alone:
-            return True
-        if self._alone is not task:
-            self._keep_alone(task)
-        return task is self._waiting[0] and (not self.running or monotonic() >= self._alone_until)
-
-    def _keep_alone(self, task: _Task) -> None:
-        lease = task.lease
-        self._alone, self._alone_until = task, monotonic() + lease.job.alone
-        lease.leases.keep_alone(lease)
-        call_later(lease.job.alone + 0.1, self.advance_soon)

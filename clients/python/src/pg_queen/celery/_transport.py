@@ -13,16 +13,16 @@ import psycopg
 from celery import signals
 from kombu.transport import base
 
+from .._worker.bell import Bell
 from ..errors import Error
 from . import _calls, _ending, _ignored, _internals, _url
 from ._channel import Channel
+from ._consuming import ConsumerLoop
 from ._database import ConnectionLost, database_for
-from ._loop import Loop
 from ._settings import Settings
 from ._sources import Feed
 from ._stack import is_called_by
 from ._transactions import may_join
-from ._waiter import Bell
 
 
 class Transport(base.Transport):
@@ -44,7 +44,7 @@ class Transport(base.Transport):
         self.database = database_for(settings.conninfo, settings.keywords, settings.pool_size, settings.idle_timeout)
         self.channels: list[Channel] = []
         self.feeds: dict[str, Feed] = {}
-        self._loop = Loop(self.database)
+        self._loop = ConsumerLoop(self.database)
         self._channel_ids = itertools.count(1)
         self._hub: Any = None
 
@@ -54,9 +54,9 @@ class Transport(base.Transport):
         return self._loop.pid != os.getpid()
 
     @property
-    def loop(self) -> Loop:
+    def loop(self) -> ConsumerLoop:
         if self.is_inherited:
-            self._loop, self.feeds, self._hub = Loop(self.database), {}, None
+            self._loop, self.feeds, self._hub = ConsumerLoop(self.database), {}, None
         return self._loop
 
     def driver_version(self) -> str:

@@ -33,7 +33,7 @@ from ..errors import describe, storable
 from . import _ending, _node
 from ._database import Database
 from ._ending import Ended, Ending
-from ._leases import REVOKED, Lease, receipt_of
+from ._leases import REVOKED, TaskLease, receipt_of
 from ._log import logger
 from ._pool import was_sent
 from ._pushes import hand_to_lease
@@ -104,7 +104,7 @@ class Watch:
     _timer: threading.Timer | None = None
     _prefork_job: Any = None
 
-    def __init__(self, request: Any, lease: Lease, slots: Slots) -> None:
+    def __init__(self, request: Any, lease: TaskLease, slots: Slots) -> None:
         self.lease, self._request, self._slots, self._pool = lease, request, slots, slots.pool
         self._original = type(request)
         self._database: Database = request.message.channel.database
@@ -171,7 +171,7 @@ class Watch:
     def on_accepted(self, pid: int, time_accepted: float) -> Any:
         if self._pool.has_threads and (not self.lease.is_open or self._slots.node.is_stopping):
             return self.skip_task()
-        self.lease.leases.started(self.lease, time_accepted)
+        self.lease.note_start(time_accepted)
         return self._original.on_accepted(self._request, pid, time_accepted)
 
     def wrap_tracer(self, trace: Callable[..., Any]) -> Callable[..., Any]:

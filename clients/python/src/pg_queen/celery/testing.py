@@ -70,7 +70,7 @@ def run_tasks(
 def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_errors: bool) -> bool:
     """Returns whether it is retried. Uses a worker's tracer: Task.apply would run retries and chains at once."""
     text, headers, key = encode(job.message), encode(job.headers), str(job.idempotency_key)
-    row = _calls.Job(text, str(job.id), str(job.receipt), job.queue, job.attempt, 0, key, headers, None)
+    row = _calls.Job(text, str(job.id), str(job.receipt), job.queue, job.attempt, key, headers, None)
     row = row._replace(is_needed=job._steps.is_needed, has_steps=job._steps.has_steps)
 
     def report(**outcome: Any) -> None:
