@@ -73,6 +73,7 @@ class TaskLoop(Loop[TaskLease | FeedLease]):
         self._sources: tuple[object, Sources] = None, Sources()
         self._takers: list[Intake] = []
         self._is_ready = True
+        self._errand_error = ""
         self._logged: set[str] = set()
         # By job: those that are held, and tasks that have outlasted their lease, which must not run again.
         self._current: dict[str, TaskLease] = {}
@@ -172,7 +173,9 @@ class TaskLoop(Loop[TaskLease | FeedLease]):
             try:
                 self.run_errands(self.offered.feeds)
             except Exception as error:  # they use another connection, whose trouble must not hold up heartbeats
-                self._tell(error)
+                if is_permanent(error) or str(error) != self._errand_error:
+                    self._tell(error)
+                self._errand_error = str(error)
                 seconds = max(seconds, 1)
             if self.offered.feeds and (self.more or self.is_stopping):
                 seconds = _COMMAND_PATIENCE if self.is_stopping else min(seconds, _COMMAND_PATIENCE)
