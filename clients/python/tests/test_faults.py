@@ -87,7 +87,7 @@ def test_a_silent_call_ends_readiness_and_then_its_connection(q, jobs, start, pr
     jobs.work(q.name)(print)
     worker = start()
     [loop] = until(lambda: worker._supervisor).loops
-    until(lambda: loop.seen and loop.conn.is_busy and probe("/ready") == 200)
+    until(lambda: loop.take and loop.conn.is_busy and probe("/ready") == 200)
     with monkeypatch.context() as patch:
         patch.setattr("pg_queen._worker.connection._LATE", -PATIENCE)
         assert (probe("/live"), probe("/ready")) == (200, 503)
