@@ -265,8 +265,6 @@ class Loop(ABC, Generic[L]):
         self.take, self.sent_at = self.take + 1, monotonic()
         options = {**offer.options, "take": self.take, "seen": self.seen, "state": state}
         start_wait(conn, self.session.worker, offer.sources, offer.slots, reports, timeout, options)
-        if not conn.is_direct:  # behind a pooler, the server takes a long silence for a death
-            self.hurry(_WAKE_INTERVAL)
         may_wake_at = self.sent_at + _PROMPT_CALL if timeout else inf
         while not self._must_reconnect and self.pid == os.getpid():
             self._sleeps_until = inf
