@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 
 import pytest
 from shop import make_app, sql
@@ -46,3 +47,15 @@ def test_an_outcome_outlasts_the_wait_that_carries_it(app, queue):
         open_gate(token)
         until(lambda: not jobs(queue))
         assert len(runs(token)) == 1
+
+
+@pytest.mark.parametrize("state", ["full", "quiet"])
+def test_a_worker_that_takes_nothing_answers_commands(app, queue, state):
+    app.send_task("hold_late", [token := unique()], queue=queue)
+    with Worker(queue, "prefork", concurrency=1, prefetch_multiplier=1) as worker:
+        until(lambda: runs(token))
+        if state == "quiet":
+            worker.process.send_signal(signal.SIGTSTP)
+            query = "SELECT state FROM queen.pg_stat_queen_app_workers WHERE name = %s"
+            until(lambda: sql(query, worker.node) == [("stopping",)])
+        assert app.control.ping([worker.node], timeout=PATIENCE) and app.control.ping([worker.node], timeout=PATIENCE)

@@ -7,18 +7,20 @@ import os
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from math import inf
 from time import monotonic
 from typing import Any
 
+import psycopg
 from celery import signals
 from psycopg.errors import QueryCanceled
 
 from .._threads import start_thread
+from .._worker.connection import Connection
 from .._worker.loop import LONGEST_WAIT, STUCK_AFTER
 from .._worker.protocol import Result, Session, Sources, State
-from ..errors import Outdated
+from ..errors import Error, Outdated
 from . import _log, _node
 from ._database import Database
 from ._loop import TaskLoop
@@ -31,6 +33,9 @@ _STOPGAP = 0.025
 _IDLE_EXIT = 10.0
 _FLUSH_TIMEOUT = 10.0
 _MOST_GOODBYES = 3
+_FETCH_TIME = 0.1
+# The result of a wait that has found nothing.
+_NONE = "", "{}"
 
 
 class ConsumerLoop(TaskLoop):
@@ -39,7 +44,7 @@ class ConsumerLoop(TaskLoop):
         self.mailbox = Mailbox(self.attend)
         self._lifecycle = threading.RLock()
         self._reported = threading.Event()
-        self._has_thread = False
+        self._has_thread = self._has_listener = False
         self._needed_at = 0.0
         self._pinged_at = inf
         self._awaited_update: str | None = None
@@ -164,6 +169,9 @@ class ConsumerLoop(TaskLoop):
         is_worker = self.is_introduced or self.node or self.mailbox.intakes or self.held
         if not is_worker and self.state() != "stopped":
             return self._serve_feeds(LONGEST_WAIT)
+        if self.node and self.node.is_quiet and not self._has_listener:
+            self._has_listener = True
+            start_thread("commands", self._listen_while_quiet)
         try:
             super().round()
         except Outdated as error:
@@ -181,6 +189,19 @@ class ConsumerLoop(TaskLoop):
         if error and self.failures >= _MOST_GOODBYES and self.state() == "stopped":
             return self.abandon()
         super().complain(error)
+
+    def _listen_while_quiet(self) -> None:
+        """The server delivers nothing to a quiet worker, which must still get its commands."""
+        with closing(self.database.new_connection()) as conn:
+            while self.is_wanted and self.pid == os.getpid():
+                with suppress(Error, psycopg.Error):
+                    if feeds := self.wishes().feeds:
+                        _start_wait(conn, feeds, LONGEST_WAIT)
+                        if conn.receive() not in _NONE:
+                            for feed in feeds:
+                                feed.is_ready = True
+                            self.hurry(0)
+                time.sleep(_FETCH_TIME if conn.is_open else 1)
 
     def _serve_feeds(self, longest: float) -> None:
         """Waits for events or commands, without being a worker."""
@@ -205,22 +226,27 @@ class ConsumerLoop(TaskLoop):
         """Returns whether one is worth a look."""
         assert self.bell
         conn, had_intakes = self.conn, bool(self.mailbox.intakes)
-        conn.open()
-        # As in worker_wait, a pool's other clients get a turn.
-        seconds = seconds if conn.is_direct else min(seconds, 1)
-        ends_at, names = monotonic() + seconds, Sources((it.target.queue, it.target.group) for it in feeds)
-        conn.send("CALL queen.wait_any($1, $2, $3)", [*names.arrays, f"{seconds:.3f} s"], seconds)
+        ends_at = _start_wait(conn, feeds, seconds)
         self.note_success()
         with suppress(QueryCanceled):  # the role's statement_timeout is shorter than the wait
             while self.pid == os.getpid():
                 self.bell.wait(conn.overdue_at - monotonic(), conn)
                 if (found := conn.poll()) is not None:
-                    return found not in ("", "{}")
+                    return found not in _NONE
                 has_news = self.held or bool(self.mailbox.intakes) != had_intakes or {*self.wishes().feeds} - {*feeds}
                 if self.is_closed or (has_news and ends_at > monotonic() + 1):
                     conn.close()  # a cancel request would block, and some versions of pgbouncer crash on one
                     break
         return False
+
+
+def _start_wait(conn: Connection, feeds: tuple[Feed, ...], seconds: float) -> float:
+    """Returns when it ends. As in worker_wait, a pool's other clients get a turn each second."""
+    conn.open()
+    seconds = seconds if conn.is_direct else min(seconds, 1)
+    names = Sources((it.target.queue, it.target.group) for it in feeds)
+    conn.send("CALL queen.wait_any($1, $2, $3)", [*names.arrays, f"{seconds:.3f} s"], seconds)
+    return monotonic() + seconds
 
 
 _running: set[ConsumerLoop] = set()

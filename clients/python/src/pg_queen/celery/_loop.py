@@ -42,7 +42,7 @@ _DEFAULTS = {"work": {"max_delivery_attempts": 10, "retry_delay": "1 second"}}
 
 # How long free room is collected in a backlog, so that one commit serves several tasks.
 _LINGER = 0.005
-# How long a command may wait while the worker is full, or stopping.
+# How long a command may wait while the worker is full.
 _COMMAND_PATIENCE = 0.2
 _STAND_BACK = 5
 _MOST_FORMER = 1000
@@ -132,8 +132,6 @@ class TaskLoop(Loop[TaskLease | FeedLease]):
         self.offered = wishes = self.wishes()
         if wishes.is_stopping:
             self._give_back()
-            for feed in wishes.feeds:  # the server delivers nothing to a stopping worker
-                feed.is_ready = True
         intakes = [it for it in self.mailbox.intakes if it.queues] if wishes.queues else []
         self._takers = takers = [it for it in intakes if it.room > 0]
         room = max(min(it.room for it in takers), 1) if takers else 0
@@ -177,8 +175,8 @@ class TaskLoop(Loop[TaskLease | FeedLease]):
                     self._tell(error)
                 self._errand_error = str(error)
                 seconds = max(seconds, 1)
-            if self.offered.feeds and (self.more or self.is_stopping):
-                seconds = _COMMAND_PATIENCE if self.is_stopping else min(seconds, _COMMAND_PATIENCE)
+            if self.offered.feeds and self.more:
+                seconds = min(seconds, _COMMAND_PATIENCE)
         super().rest(seconds, heeds_due)
 
     def run_errands(self, feeds: tuple[Feed, ...]) -> None:

@@ -46,7 +46,7 @@ class Node:
         self.controller = controller
         # Celery's consumer gets a new one each time that it restarts.
         self.loop: _Loop | None = None
-        self.is_signalled = False
+        self.is_signalled = self.is_quiet = False
         # The name under which its results are stored, if the result backend is queen's.
         self.results_queue: str | None = None
         self.end_health_checks = health.serve(self._why_not_live, self._why_not_ready)
@@ -148,7 +148,7 @@ def _on_worker_init(sender: Any, **_: Any) -> None:
         sys.exit(str(error))  # Celery would only log an exception, and go on
     for number in quiet_signals():
         with suppress(ValueError):  # a test runs the worker in a thread
-            signal.signal(number, lambda *_: _on_signal() if in_main_process() else None)
+            signal.signal(number, lambda *_: _on_signal(is_quiet=True) if in_main_process() else None)
 
 
 @signals.celeryd_after_setup.connect
@@ -168,9 +168,9 @@ def _run_event_loop(loop: Callable[..., None], *args: Any) -> None:
 
 
 @signals.worker_shutting_down.connect
-def _on_signal(**_: Any) -> None:
+def _on_signal(is_quiet: bool = False, **_: Any) -> None:
     """Prefetched tasks go back at once, even if a task keeps Celery's main thread from stopping."""
     for node in list(_nodes):
-        node.is_signalled = True
+        node.is_quiet, node.is_signalled = is_quiet, True
         if node.loop:
             node.loop.wake()
