@@ -28,7 +28,8 @@ from .._running import own_jobs
 from .._steps import Steps, Suspended, supervise
 from .._verdicts import Fail, Postpone, Retry
 from ..errors import DecodeError, EncodeError, Error, Lost, describe, storable, warn
-from .leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING, Content, Lease, Outcome
+from .handler_lease import Content, HandlerLease
+from .leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING, Outcome
 from .logbook import log, take_reported_mark
 from .task import Task
 
@@ -109,40 +110,42 @@ def _unreadable(handler: Handler, text: str, error: Exception) -> Outcome:
     return Outcome("fail" if handler.group is None else "retry", text, exception=error)
 
 
-def _count_anew(lease: Lease, job: Job[Any]) -> None:
+def _count_anew(lease: HandlerLease, job: Job[Any]) -> None:
     job.is_last_attempt = False
     lease.taken.pop("is_last", None)
 
 
-def _delivery(lease: Lease, index: int, is_stopping: Callable[[], bool] = bool) -> Delivery[Any]:
+def _job(lease: HandlerLease, is_stopping: Callable[[], bool]) -> Job[Any]:
+    """Each job comes here, and ** would double the cost of a constructor."""
+    handler, taken, [content] = lease.handler, lease.taken, lease.contents
+    codec, token = handler.codec, taken["lease"]
+    message, headers = _message(handler, content), from_json(content.headers) if content.headers else {}
+    headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
+    steps = lease.steps = Steps(
+        lease.run_step, content.id, token, handler.queue, lease.node, codec, lease.cancelled, lease.commits,
+        "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None,
+    )
+    steps.test, steps.is_stopping = lease.test, is_stopping
+    job: Job[Any] = Job(
+        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], cancelled=lease.cancelled,
+        node=lease.node, _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=token,
+        _completing=lease.ending, _codec=codec, _commits=lease.commits, priority=taken["priority"],
+        is_last_attempt="is_last" in taken, _steps=steps, _on_progress=None if lease.test else lease.set_progress,
+    )
+    if job.attempt > 1:
+        steps.on_reset = partial(_count_anew, lease, job)
+    return job
+
+
+def _log_message(lease: HandlerLease, index: int) -> Message[Any]:
     handler, taken, content = lease.handler, lease.taken, lease.contents[index]
-    common: dict[str, Any] = {
-        "queue": handler.queue,
-        "message": _message(handler, content),
-        "headers": from_json(content.headers) if content.headers else {},
-        "attempt": taken["attempt"],
-        "node": lease.node,
-        "cancelled": lease.cancelled,
-        "_id": content.id,
-        "_idempotency_key": content.idempotency_key or content.id,
-        "_token": taken["lease"],
-        "_completing": lease.ending if index == len(lease.contents) - 1 else lease.touching,
-        "_codec": handler.codec,
-        "_commits": lease.commits,
-    }
-    if handler.group is None:
-        place = content.id, taken["lease"], handler.queue, lease.node
-        marks = "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None
-        steps = lease.steps = Steps(lease.run_step, *place, handler.codec, lease.cancelled, lease.commits, *marks)
-        steps.test, steps.is_stopping = lease.test, is_stopping
-        job: Job[Any] = Job(**common, _steps=steps, priority=taken["priority"], is_last_attempt="is_last" in taken)
-        job.headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
-        if lease.gauge:
-            job._on_progress = lease.gauge.set
-        if job.attempt > 1:
-            steps.on_reset = partial(_count_anew, lease, job)
-        return job
-    return Message(**common, group=handler.group, partition=taken["partition"], offset=taken["offset"] + index)
+    message, headers = _message(handler, content), from_json(content.headers) if content.headers else {}
+    return Message(
+        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], cancelled=lease.cancelled,
+        node=lease.node, _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=taken["lease"],
+        _completing=lease.ending if index == len(lease.contents) - 1 else lease.touching, _codec=handler.codec,
+        _commits=lease.commits, group=taken["group"], partition=taken["partition"], offset=taken["offset"] + index,
+    )
 
 
 def _wrap(wrappers: ExitStack, handler: Handler, deliveries: list[Delivery[Any]]) -> None:
@@ -227,7 +230,7 @@ def _undecodable(handler: Handler, error: Exception) -> Outcome:
     return _unreadable(handler, f"cannot decode the message: {describe(error)}", error)
 
 
-def _success(lease: Lease, result: object) -> Outcome:
+def _success(lease: HandlerLease, result: object) -> Outcome:
     if result is None:
         return COMPLETED
     try:
@@ -252,22 +255,22 @@ def _warn_of_own_duplicate(queue: str) -> None:
     )
 
 
-def _may_start(lease: Lease) -> bool:
-    return not lease.cancelled.is_set() and not lease.is_lost and time.monotonic() < lease.held_until
+def _may_start(lease: HandlerLease) -> bool:
+    return not lease.cancelled.is_set() and not lease.is_lost and time.monotonic() < lease.expires_at
 
 
 async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> None:
-    leases, jobs = [], []
-    task.deadline = time.monotonic() + task.time_limit
+    leases: list[HandlerLease] = []
+    jobs: list[Delivery[Any]] = []
+    now = time.monotonic()
+    task.deadline = now + task.time_limit
     for lease in task.leases:
         if not _may_start(lease):
             lease.outcome = UNSTARTED
             continue
-        lease.is_started = True
-        if lease.gauge:
-            lease.gauge.start(time.monotonic())
+        lease.is_started, lease.started_at = True, now
         try:
-            jobs.append(_delivery(lease, 0, is_stopping))
+            jobs.append(_job(lease, is_stopping))
             leases.append(lease)
         except Exception as undecodable:
             lease.outcome = _undecodable(lease.handler, undecodable)
@@ -280,7 +283,7 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
         _warn_of_own_duplicate(task.handler.queue)
     results: list[Any] = [None] * len(jobs)
     if task.handler.batch_size is None:
-        results = [result]
+        results[0] = result
     elif isinstance(result, BaseException):
         error = result
     elif isinstance(result, list) and len(result) == len(jobs):
@@ -288,7 +291,8 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
     elif isinstance(result, list):
         error = ValueError(f"the handler returned {len(result)} results for {len(jobs)} jobs")
     failure = None if error is None else _failure(error)
-    for lease, value in zip(leases, results, strict=True):
+    for index, lease in enumerate(leases):
+        value = results[index]
         steps, raised = lease.steps, error or (value if isinstance(value, BaseException) else None)
         assert steps
         if steps.end:
@@ -305,7 +309,7 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
             lease.outcome = _failure(verdict)
 
 
-async def _warn_of_skipped_wait(lease: Lease, steps: Steps, is_async: bool) -> None:
+async def _warn_of_skipped_wait(lease: HandlerLease, steps: Steps, is_async: bool) -> None:
     if name := await steps.skipped_wait(is_async):
         text = (
             f"{lease} has completed without coming back to the wait {name!r}, which woke it. A handler runs again"
@@ -316,13 +320,13 @@ async def _warn_of_skipped_wait(lease: Lease, steps: Steps, is_async: bool) -> N
             warn(text)
 
 
-def _next_messages(lease: Lease, most: int) -> list[Delivery[Any]]:
+def _next_messages(lease: HandlerLease, most: int) -> list[Delivery[Any]]:
     """Stops before a message that cannot be decoded. If that is the first, the lease gets its outcome."""
-    messages = []
+    messages: list[Delivery[Any]] = []
     lease.is_started = True
     try:
         for index in range(lease.done, min(lease.done + most, len(lease.contents))):
-            messages.append(_delivery(lease, index))
+            messages.append(_log_message(lease, index))
     except Exception as undecodable:
         if not messages:
             lease.outcome = _undecodable(lease.handler, undecodable)
@@ -334,7 +338,8 @@ async def _handle_partitions(task: Task, resolve: Resolve, is_stopping: Callable
     turn_ends = time.monotonic() + min(_LONGEST_TURN, task.leases[0].heartbeat_interval)
     parts = [[it for it in task.leases if not it.singly_until], *([it] for it in task.leases if it.singly_until)]
     has_progressed = has_warned = False
-    suspects: set[Lease] = set()  # if the turn ended before the search, the culprit would spoil the next batch, too
+    # If the turn ended before the search, the culprit would spoil the next batch, too.
+    suspects: set[HandlerLease] = set()
     while parts and not is_stopping():
         leases = [lease for lease in parts.pop() if not lease.outcome and _may_start(lease)]
         if has_progressed and time.monotonic() > turn_ends:
@@ -361,12 +366,14 @@ async def _handle_partitions(task: Task, resolve: Resolve, is_stopping: Callable
         lease.outcome = lease.outcome or UNSTARTED
 
 
-async def _call_together(task: Task, leases: list[Lease], resolve: Resolve) -> tuple[int, BaseException | None]:
+async def _call_together(
+    task: Task, leases: list[HandlerLease], resolve: Resolve
+) -> tuple[int, BaseException | None]:
     """Returns how many of the leases the batch has drawn on, and the handler's exception."""
     size = task.call_size = task.handler.batch_size or 1
     task.deadline = time.monotonic() + task.time_limit
     batch: list[Delivery[Any]] = []
-    shares: dict[Lease, int] = {}
+    shares: dict[HandlerLease, int] = {}
     for lease in leases:
         if len(batch) < size:
             batch += (messages := _next_messages(lease, size - len(batch)))
@@ -386,7 +393,7 @@ async def _call_together(task: Task, leases: list[Lease], resolve: Resolve) -> t
 
 
 async def _handle_messages(
-    task: Task, lease: Lease, resolve: Resolve, is_stopping: Callable[[], bool], turn_ends: float
+    task: Task, lease: HandlerLease, resolve: Resolve, is_stopping: Callable[[], bool], turn_ends: float
 ) -> Outcome:
     time_limit, handler = task.time_limit, task.handler
     of_first_message = (Retry, Postpone, Lost) if handler.max_partitions == 1 else (Lost,)
