@@ -6,7 +6,7 @@
 #ifndef QUEEN_MESSAGE_DELIVERY_TAG_H
 #define QUEEN_MESSAGE_DELIVERY_TAG_H
 
-#include "server/promotion.h"
+#include "server/transactions/promotion.h"
 
 namespace queen
 {

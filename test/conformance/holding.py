@@ -99,9 +99,10 @@ def idle(t: Trial) -> None:
     t.wait_for(f"all workers wait, and have started no statement for {quiet} s", lambda: t.sql(f"""
         SELECT 1 FROM {SESSIONS} HAVING max(query_start) < now() - interval '{quiet} s'
             AND count(*) FILTER (WHERE {WAITING}) = {len(t.workers)}"""))
-    held = [worker.connections(t.port) for worker in t.workers]
     most = most_connections(t)
-    t.check(all(1 <= n <= most for n in held), f"idle workers do not poll, and hold at most {most} connections", held)
+    what = f"idle workers do not poll, and come to hold at most {most} connections"
+    t.wait_for(what, lambda: all(1 <= worker.connections(t.port) <= most for worker in t.workers))
+    t.say("ok", what)
     t.terminate()
     t.await_exit()
     t.say("ok", "an idle worker exits with 0 after SIGTERM")

@@ -3,11 +3,12 @@
 import json
 import os
 
-from pg_queen._worker import leases, loop
+from pg_queen._worker import supervisor
+from pg_queen.django import _connections
 
-# No test depends on the speed of the machine, or waits five seconds for a heartbeat.
-loop._RECORDING_TIME = 3600
-leases.Lease.heartbeat_interval = 0.1
+# No test depends on the speed of the machine.
+supervisor._RECORDING_TIME = 3600
+_connections._LONGEST_IDLE = 3600
 
 changes = json.loads(os.environ.get("SETTINGS", "{}"))
 

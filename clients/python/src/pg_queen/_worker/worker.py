@@ -79,11 +79,6 @@ class Worker:
         self._is_quiet = self._is_stopping = False
         self._running: asyncio.Future[None] | None = None
 
-    @property
-    def _loop(self) -> Supervisor | None:
-        """For Django's command."""
-        return self._supervisor
-
     def quiet(self) -> None:
         """Asks the worker to take no more. Its handlers go on without a deadline, and it stays until it is stopped."""
         self._is_quiet = True

@@ -31,6 +31,8 @@ _DRIVER_SETTINGS = ("isolation_level", "read_only", "readonly", "deferrable", "r
 _LONGEST_LIFE = 60
 # In seconds. A session that has been idle for longer may have lost its server without any sign.
 _TRUSTED_FOR = 1
+# In seconds. An idle worker must not keep a backend for each of its threads.
+_LONGEST_IDLE = 5
 
 # Unlike epoll, these need no descriptor of their own.
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
@@ -65,6 +67,7 @@ class TaskConnections:
         self._idle: defaultdict[str, list[_Session]] = defaultdict(list)  # by alias; the last was used last
         self._behind_pooler: set[str] = set()
         self._is_closed = False
+        self._sweep: threading.Timer | None = None
         self._pid = os.getpid()
         self._thread = threading.local()
 
@@ -135,6 +138,21 @@ class TaskConnections:
             idle.append(session)
             while idle and (self._is_closed or idle[0].expires_at <= session.idle_since):
                 idle.pop(0).raw.close()
+            self._plan_sweep()
+
+    def _plan_sweep(self) -> None:
+        if not self._sweep and any(self._idle.values()):
+            self._sweep = threading.Timer(_LONGEST_IDLE / 2, self._close_unused)
+            self._sweep.daemon = True
+            self._sweep.start()
+
+    def _close_unused(self) -> None:
+        with self._lock:
+            for idle in self._idle.values():
+                while idle and (idle[0].idle_since or 0) <= monotonic() - _LONGEST_IDLE:
+                    idle.pop(0).raw.close()
+            self._sweep = None
+            self._plan_sweep()
 
     def _is_direct(self, alias: str, session: _Session) -> bool:
         """Behind a pooler, connecting starts no backend, and a reset could hit a session that others share."""

@@ -96,7 +96,7 @@ class Command(BaseCommand):
             raise CommandError(str(error), returncode=3 if isinstance(error, pg_queen.CannotConnect) else 1) from error
         finally:
             task_connections.close()
-            self._has_left_tasks = bool(worker._loop and worker._loop.has_interrupted)
+            self._has_left_tasks = bool(worker._supervisor and worker._supervisor.has_interrupted)
 
 
 def _queues(backend: QueenBackend, chosen: list[str] | None) -> list[str]:

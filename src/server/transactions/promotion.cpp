@@ -3,7 +3,7 @@
  *
  * Raises for memory and cancels. No locks. Reads two WAL records, once in a process. Runs in backends and keepers.
  */
-#include "server/promotion.h"
+#include "server/transactions/promotion.h"
 
 #include <utility>
 

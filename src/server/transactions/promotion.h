@@ -1,8 +1,8 @@
 /*
  * promotion.h: whether a promotion may have lost commits since some earlier moment. Raises for memory and cancels.
  */
-#ifndef QUEEN_SERVER_PROMOTION_H
-#define QUEEN_SERVER_PROMOTION_H
+#ifndef QUEEN_SERVER_TRANSACTIONS_PROMOTION_H
+#define QUEEN_SERVER_TRANSACTIONS_PROMOTION_H
 
 #include "server/pg.h"
 
