@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # need_npm.sh: installs into build/npm what the Node library, the examples and ESLint need of npm, and compiles the library in
 # build/node. Scripts in the checkout then find pg-queen by themselves; for all else, NODE_PATH=build/npm/node_modules.
-# Prisma and three other ORMs are left out before Node 20.19. Exits with 3 if npm cannot get the packages.
+# Prisma is left out before Node 20.19. Exits with 3 if npm cannot get the packages.
 . "$(dirname "$0")/env.sh"
 
 command -v npm >/dev/null || die "npm is not installed"

@@ -74,6 +74,12 @@ run_pinned() {
 	PATH=$bin:$PATH DO_NOT_TRACK=1 run_files "node, $1" "${@:2}"
 }
 
+# borrow NAME…: from the newest packages, beside those of build/npm
+borrow() {
+	"$TOP/tools/need_pinned.sh" npm-newest
+	mkdir ../node_modules && ln -s "${@/#/$TOP/build/npm-newest/node_modules/}" ../node_modules
+}
+
 run_tests() {
 	local all
 	mapfile -t all < <(names test/*.test.js | sed 's/\.test$//')
@@ -81,9 +87,7 @@ run_tests() {
 		run_pinned newest "${all[@]}"
 	else
 		say "ok node, newest # SKIP not available: micromamba"
-		# unlike the newest ORMs, these run on any Node
-		"$TOP/tools/need_pinned.sh" npm-newest
-		mkdir ../node_modules && ln -s "$TOP"/build/npm-newest/node_modules/{esbuild,@opentelemetry} ../node_modules
+		borrow esbuild @opentelemetry drizzle-orm # unlike the other newest ORMs, these run on any Node
 		run_files node "${all[@]}"
 	fi
 	[ -n "${TESTS:-}" ] || (cd "$TOP" && test/docs/examples.py --suite node) || failed=1
@@ -150,7 +154,8 @@ case $action in
 	lint)
 		check eslint node_modules/.bin/eslint --max-warnings 0 .
 		typed=(test/types.ts)
-		[ ! -e node_modules/typeorm ] || typed+=(test/orm-types.mts) # see tools/need_npm.sh
+		borrow drizzle-orm kysely typeorm
+		[ ! -e node_modules/prisma ] || typed+=(test/orm-types.mts) # see tools/need_npm.sh
 		check "wrong payloads do not compile" node_modules/.bin/tsc --noEmit --strict --skipLibCheck --module node16 --target es2022 "${typed[@]}"
 		check "the two package.json agree" compare_manifests
 		;;
