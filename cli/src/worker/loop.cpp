@@ -180,6 +180,9 @@ Loop::make_call()
 	refused_at_ = needs_restart_at = never;
 	warning_.clear();
 	slots_.note_trouble(*this, nullptr);
+	/* a verdict is locked, or the program of a lost lease has yet to die, and the next call would not sleep either */
+	if (options_.until_empty && call.timeout == 0ms && !held_.empty() && !is_ready_)
+		return brief_wait;
 	/* the slots that the shares have left empty are for any queue */
 	return !call.shares.empty() && reply.deliveries.size() < call.slots ? 0ms : reply.rest;
 }

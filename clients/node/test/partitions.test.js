@@ -66,6 +66,17 @@ test('a batch that times out is split, too', async (t) => {
   assert.deepEqual([await dead(queue), await lag(queue)], [[3], 0]);
 });
 
+test('a batch that ignores its time limit, and so loses its slot, is still tried in parts', async (t) => {
+  const [queue, seen] = [await filled(2, 2), []];
+  const worker = createWorker(t, { concurrency: 1, stopTimeout: 0 }).consumeBatch(queue, async (batch) => {
+    if (batch.length > 1) await until(() => worker.lines.some((line) => line.includes('its slot is free')));
+    else seen.push(...numbers(batch));
+  }, { maxPartitions: 10, timeout: 200 });
+  await worker.start();
+  await until(async () => await lag(queue) === 0);
+  assert.deepEqual([seen.sort(), await dead(queue)], [[0, 1], []]);
+});
+
 test('the halves of a batch get their messages unchanged', async (t) => {
   const [queue, seen] = [await logQueue(), []];
   await queen.pushMany(queue, [[1], [2]]);

@@ -243,6 +243,26 @@ class WorkerTest < QueenTest
     assert_match "queen.grant_consumer", as_role(:producer) { assert_raises(Queen::SetupError) { work_off } }.message
   end
 
+  test "a worker that loses the right to its only queue ends with its running job" do
+    seen = @seen
+    gate = Thread::Queue.new
+    script { (seen << :begun) && gate.pop }
+    configure("default", visibility_timeout: "1 second", worker_timeout: "1 hour")
+    ScriptJob.perform_later
+    PG.connect(dbname: ENV.fetch("SHOP_DATABASE")) do |admin|
+      as_role(:producer) do
+        role = value("SELECT current_user")
+        %w[default other].each { admin.exec_params("SELECT queen.grant_consumer($1, $2)", [role, _1]) }
+        start_worker(stop_timeout: 2 * PATIENCE)
+        next_seen
+        admin.exec_params("SELECT queen.revoke_consumer($1, 'default')", [role])
+        eventually { @log.string.include?("worker is stopping") }
+        gate.close
+        assert_raises(Queen::SetupError) { join_worker }
+      end
+    end
+  end
+
   private
 
   def deadlines(queue)

@@ -140,6 +140,7 @@ export class Loop implements Holder, Owner {
     const { state } = this;
     const { finished } = slots;
     const offer = this.offer();
+    const timeout = this.timeoutFor(offer);
     this.dueAt = Infinity;
     this.drainedAt = undefined;
     this.hasFreedRoom = false;
@@ -147,7 +148,6 @@ export class Loop implements Holder, Owner {
     this.patientUntil = this.expectsMessages && !this.more ? sentAt + PROMPT_ANSWER : 0;
     const listed = [...this.held];
     const reports = this.reportsOn(listed, sentAt);
-    const timeout = this.timeoutFor(offer);
     if (timeout > 0 && state !== 'stopped') this.onDue = this.wake;
     this.hurry(this.declareAt - sentAt);
     const result = await server.wait(offer, timeout, reports, { take: ++this.take, seen: this.seen, state });
@@ -275,6 +275,8 @@ export class Loop implements Holder, Owner {
 
   private timeoutFor(offer: Offer): number {
     const { timing } = this.settings;
+    // Only a result tells the prefetched runs that a delivery no longer runs alone.
+    if (this.alone && this.hasFreedRoom) return 0;
     return offer.isBrief ? 0 : this.held.size > 0 || this.server.member ? timing.shortWait : timing.longWait;
   }
 
@@ -407,7 +409,13 @@ export class Loop implements Holder, Owner {
     }
     this.slots.releasePartitions(run, settled);
     for (const lease of settled) this.keepOutcome(lease);
-    this.slots.schedule(run);
+    if (run.hasSlot) {
+      this.slots.schedule(run);
+    } else {
+      // Its last call has outlasted the grace period.
+      this.slots.admit(run);
+      this.slots.fill();
+    }
   }
 
   private keepOutcome(lease: Lease): void {

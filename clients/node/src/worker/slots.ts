@@ -115,7 +115,7 @@ export class Slots<Loop extends Owner = Owner> {
     else this.prefetched.add(run);
   }
 
-  /** The server lets a suspect start. */
+  /** The server lets a suspect start, or a batch that has lost its slot needs one for its next part. */
   admit(run: Run): void {
     this.pending.add(run);
   }
@@ -165,7 +165,9 @@ export class Slots<Loop extends Owner = Owner> {
   /** A partition may still have a handler that has lost its lease. */
   private seat(run: Run): void {
     const { source, leases } = run;
-    if (leases.some((lease) => lease instanceof PartitionLease && source.partitions.has(lease.taken.partition))) {
+    const hasRival = (lease: Lease) => (
+      lease instanceof PartitionLease && (source.partitions.get(lease.taken.partition) ?? run) !== run);
+    if (leases.some(hasRival)) {
       this.pending.add(run);
       return;
     }

@@ -52,7 +52,8 @@ module Queen
         @backoff.reset
         @pooled = result.key?("pooled")
         @witness.start(@session) if result["needs_witness"]
-        @declaration.note(result)
+        # This raises if no queue is usable, and a stopping worker needs its answers all the same.
+        @declaration.note(result) if options[:state] == "working"
         result
       end
 
