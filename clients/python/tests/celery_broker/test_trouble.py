@@ -249,3 +249,14 @@ def test_the_time_limit_of_the_queue_frees_the_slot(app, queue, pool):
         result = app.send_task("hold", [unique()], queue=limited)
         assert "TimeLimitExceeded" in dead_letter(limited, result)["last_error"]
         assert app.send_task("add", [1, 2], queue=queue).get(PATIENCE) == 3
+
+
+@pytest.mark.any_celery
+def test_a_worker_answers_commands_while_a_task_runs_alone(app, queue):
+    app.send_task("hold_late", [token := unique()], queue=queue)
+    for count in (1, 2):
+        with Worker(queue, "threads"):
+            until(lambda count=count: len(runs(token)) == count)
+    with Worker(queue, "threads") as worker:
+        until(lambda: len(runs(token)) == 3)
+        assert app.control.ping([worker.node], timeout=20)  # it is alone for 30 seconds

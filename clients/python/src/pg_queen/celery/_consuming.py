@@ -44,7 +44,7 @@ class ConsumerLoop(TaskLoop):
         self.mailbox = Mailbox(self.attend)
         self._lifecycle = threading.RLock()
         self._reported = threading.Event()
-        self._has_thread = self._has_listener = False
+        self._has_thread = self._has_listener = self._is_alone = False
         self._needed_at = 0.0
         self._pinged_at = inf
         self._awaited_update: str | None = None
@@ -104,11 +104,12 @@ class ConsumerLoop(TaskLoop):
     def flush(self) -> None:
         """Waits until the outcomes are recorded. A worker waits only at its end, as its pool must be looked after."""
         deadline = monotonic() + _FLUSH_TIMEOUT
+        if not self.node and self.has_outcomes:
+            self.hurry(0)
         while not self.node and monotonic() < deadline:
             self._reported.clear()
             if not self.has_outcomes:
                 return
-            self.hurry(0)
             self._reported.wait(1)
 
     def close(self) -> None:
@@ -169,9 +170,9 @@ class ConsumerLoop(TaskLoop):
         is_worker = self.is_introduced or self.node or self.mailbox.intakes or self.held
         if not is_worker and self.state() != "stopped":
             return self._serve_feeds(LONGEST_WAIT)
-        if self.node and self.node.is_quiet and not self._has_listener:
+        if self._gets_no_deliveries and not self._has_listener:
             self._has_listener = True
-            start_thread("commands", self._listen_while_quiet)
+            start_thread("commands", self._listen_for_commands)
         try:
             super().round()
         except Outdated as error:
@@ -182,6 +183,7 @@ class ConsumerLoop(TaskLoop):
 
     def receive(self, result: Result, sent_at: float) -> None:
         super().receive(result, sent_at)
+        self._is_alone = "alone" in result or any("alone_ms" in taken for taken in result["deliveries"])
         if not self.node:
             self._reported.set()
 
@@ -190,10 +192,14 @@ class ConsumerLoop(TaskLoop):
             return self.abandon()
         super().complain(error)
 
-    def _listen_while_quiet(self) -> None:
-        """The server delivers nothing to a quiet worker, which must still get its commands."""
+    @property
+    def _gets_no_deliveries(self) -> bool:
+        return self.node is not None and self.is_wanted and (self.node.is_quiet or self._is_alone)
+
+    def _listen_for_commands(self) -> None:
+        """The server delivers nothing to a worker that is quiet or runs a task alone, but it must get its commands."""
         with closing(self.database.new_connection()) as conn:
-            while self.is_wanted and self.pid == os.getpid():
+            while self._gets_no_deliveries and self.pid == os.getpid():
                 with suppress(Error, psycopg.Error):
                     if feeds := self.wishes().feeds:
                         _start_wait(conn, feeds, LONGEST_WAIT)
@@ -202,6 +208,7 @@ class ConsumerLoop(TaskLoop):
                                 feed.is_ready = True
                             self.hurry(0)
                 time.sleep(_FETCH_TIME if conn.is_open else 1)
+        self._has_listener = False
 
     def _serve_feeds(self, longest: float) -> None:
         """Waits for events or commands, without being a worker."""

@@ -44,6 +44,8 @@ _DEFAULTS = {"work": {"max_delivery_attempts": 10, "retry_delay": "1 second"}}
 _LINGER = 0.005
 # How long a command may wait while the worker is full.
 _COMMAND_PATIENCE = 0.2
+# A call for the sake of an outcome does not sleep, so the server does not pace the repeats of a locked one.
+_LOCKED_REST = 0.25
 _STAND_BACK = 5
 _MOST_FORMER = 1000
 
@@ -73,6 +75,7 @@ class TaskLoop(Loop[TaskLease | FeedLease]):
         self._sources: tuple[object, Sources] = None, Sources()
         self._takers: list[Intake] = []
         self._is_ready = True
+        self._met_lock = False
         self._errand_error = ""
         self._logged: set[str] = set()
         # By job: those that are held, and tasks that have outlasted their lease, which must not run again.
@@ -168,6 +171,9 @@ class TaskLoop(Loop[TaskLease | FeedLease]):
 
     def rest(self, seconds: float, heeds_due: bool = True) -> None:
         if heeds_due and self.offered and not self.is_over:
+            if self._met_lock and (self.is_closed or not (self.node or self._is_ready)):
+                seconds = max(seconds, _LOCKED_REST)
+            self._met_lock = False
             try:
                 self.run_errands(self.offered.feeds)
             except Exception as error:  # they use another connection, whose trouble must not hold up heartbeats
@@ -334,6 +340,7 @@ class TaskLoop(Loop[TaskLease | FeedLease]):
                 self.mailbox.announce()
             return
         job = lease.job
+        self._met_lock |= status == "locked" and report["outcome"] != "extend"
         if "error" in answer and status == "lost":
             warn_later("Job %s in queue %r: %s", job.id, job.queue, answer["error"])
         elif "error" in answer and status != "locked" and answer["sqlstate"] != LOCK_NOT_AVAILABLE:

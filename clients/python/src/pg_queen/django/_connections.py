@@ -18,6 +18,7 @@ from typing import Any
 from django.core.cache import close_caches
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
+from psycopg.adapt import AdaptersMap
 from psycopg.pq import TransactionStatus
 
 # This is DISCARD ALL, except that the plans of functions and triggers stay.
@@ -48,6 +49,15 @@ class _Session:
     expires_at: float
     idle_since: float | None = None
     """None during its first task."""
+    hooks: tuple[AdaptersMap, list[Any], list[Any]] | None = None
+
+    def restore_hooks(self) -> None:
+        """Gives psycopg 3 the adapters and handlers that it had after connecting."""
+        if hasattr(raw := self.raw, "_notice_handlers"):
+            self.hooks = self.hooks or (raw.adapters, raw._notice_handlers, raw._notify_handlers)
+            adapters, *handlers = self.hooks
+            raw._adapters = AdaptersMap(adapters)
+            raw._notice_handlers, raw._notify_handlers = map(list, handlers)
 
     def is_usable(self, params: dict[str, Any]) -> bool:
         now = monotonic()
@@ -116,6 +126,7 @@ class TaskConnections:
         else:
             raw, level = connect(params), getattr(conn, "isolation_level", None)
             session = _Session(raw, params, level, _driver_settings(raw), monotonic() + _LONGEST_LIFE)
+        session.restore_hooks()
         lent[conn.alias] = session
         return session.raw
 
@@ -125,6 +136,10 @@ class TaskConnections:
 
     def _keep(self, conn: Any, session: _Session) -> None:
         """Takes the session from Django if it can be made like new. Otherwise Django closes it."""
+        # An unfinished iterator() sends CLOSE whenever it is collected, which would abort another task's transaction.
+        if conn._named_cursor_idx:
+            conn._named_cursor_idx = 0
+            return
         try:
             if not (_is_at_rest(conn, session) and self._is_direct(conn.alias, session) and _reset(conn)):
                 return

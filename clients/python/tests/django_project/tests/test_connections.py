@@ -8,6 +8,7 @@ import psycopg
 from django.db import OperationalError, connection, connections, transaction
 from django.db.backends.signals import connection_created
 from django.test import TransactionTestCase
+from psycopg.types.string import TextLoader
 from shop.models import Note
 
 from pg_queen.django import _connections
@@ -79,6 +80,33 @@ class ConnectionTests(TransactionTestCase):
                 pid = self.task(lambda change=change: (backend(), change())[0])
                 self.assertNotEqual(self.task(backend), pid)
         self.assertFalse(Note.objects.exists())
+
+    def test_an_unfinished_iterator_cannot_roll_back_a_later_task(self):
+        Note.objects.create(text="a")
+        rows = Note.objects.iterator()
+        self.task(next, rows)
+
+        @transaction.atomic
+        def write():
+            Note.objects.create(text="b")
+            with suppress(psycopg.Error):
+                rows.close()  # as the garbage collector does, in any thread
+
+        self.task(write)
+        self.assertEqual(Note.objects.count(), 2)
+
+    def test_a_task_leaves_no_adapter_or_handler_in_the_driver(self):
+        notices = []
+
+        def register():
+            connection.ensure_connection()
+            connection.connection.adapters.register_loader("int4", TextLoader)
+            connection.connection.add_notice_handler(notices.append)
+
+        self.task(backend)
+        self.task(register)
+        self.task(sql, "DO $$BEGIN RAISE NOTICE 'a'; END$$")
+        self.assertEqual((self.task(sql, "SELECT 1"), notices), ([(1,)], []))
 
     def test_each_task_gets_what_receivers_of_connection_created_set(self):
         def set_path(connection, **_):
