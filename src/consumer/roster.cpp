@@ -319,6 +319,10 @@ note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 	{
 		entry->pooled = !roster_caller.is_direct;
 		entry->route = my_session()->route;
+	}
+	/* a wake comes by the same way, even if it does not say so */
+	if (news->backend_pid != 0 || news->is_mere_wake)
+	{
 		note_session(entry);
 		if (entry->pooled)
 			note_pooler(entry, my_session(), now);

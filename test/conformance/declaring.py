@@ -147,6 +147,7 @@ def await_health(t: Trial, port: int, ready: bool, what: str) -> None:
     t.say("ok", what)
 
 
+@needs("health checks")
 def health(t: Trial) -> None:
     t.work(processes=0)
     t.lease_as_by_default()

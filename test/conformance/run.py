@@ -83,6 +83,8 @@ def parse_arguments() -> argparse.Namespace:
 def choose(arguments: argparse.Namespace) -> matrix.Plan:
     subjects, scenarios = (matrix.QUICK_SUBJECTS, matrix.QUICK_SCENARIOS) if arguments.quick else (SUBJECTS, SCENARIOS)
     plan = matrix.whole(available(arguments.subjects or list(subjects)), arguments.only or list(scenarios))
+    if arguments.only and plan and not any(plan.values()):
+        sys.exit("none of these subjects has what these scenarios need")
     if arguments.sample:
         plan = matrix.sample(plan, arguments.sample)
         if not arguments.subjects and not arguments.only and (missing := matrix.left_out(plan)):

@@ -44,6 +44,7 @@ LACKS = {
     "blocking handlers": dict.fromkeys(("program", "celery", "celery_prefork"), "they run in other processes"),
     "a version check": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "being quiet": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
+    "health checks": {},
     "abandoning a handler": {"celery_solo": "the task runs in the worker's main thread"},
 }
 
