@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -86,7 +87,7 @@ func handle(ctx context.Context, j job) error {
 	return err
 }
 
-// ---- protocol: the calls, each with a deadline ----
+// ---- the server ----
 
 type object = map[string]any
 
@@ -101,38 +102,18 @@ type job struct {
 	Payload          []byte // if there is no Message
 	Key              string `json:"idempotency_key"` // the same in every attempt
 	LeaseTime        millis `json:"lease_ms"`
-	Heartbeat        millis `json:"heartbeat_ms"`
 	TimeLimit        millis `json:"time_limit_ms"`
 }
 
-type answer struct {
-	Status, Error string
-	LeaseTime     millis `json:"lease_ms"`
-}
-
 type result struct {
-	Answers             []answer
-	Deliveries          []job
-	Ready               []object
-	Problems            []struct{ Queue, Error string }
-	Done, Declare, More bool
-}
-
-var (
-	workerID    = randomID()
-	queues      = os.Args[1:]
-	stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
-	declared    atomic.Bool
-	trouble     atomic.Value // why the last call failed, or ""
-	logged      sync.Map     // the problems of queues, which every result repeats
-)
-
-func randomID() string {
-	id := make([]byte, 16)
-	if _, err := rand.Read(id); err != nil {
-		log.Fatal(err)
+	Answers []struct {
+		Status, Error string
+		LeaseTime     millis `json:"lease_ms"`
 	}
-	return fmt.Sprintf("%x", id)
+	Deliveries            []job
+	Problems              []struct{ Queue, Error string }
+	Again                 millis `json:"again_ms"`
+	Done, Declare, Pooled bool
 }
 
 // encode returns JSON in ASCII, which a database of any encoding accepts.
@@ -149,252 +130,46 @@ func encode(value any) string {
 	return string(ascii)
 }
 
-// protocol is a connection that is replaced after any failure.
-type protocol struct {
-	config     *pgx.ConnConfig
-	conn       *pgx.Conn
-	takes      int
-	unanswered bool  // the last take may have taken a job that never arrived
-	refused    error // why the last call failed, if the error is permanent
+// connection is opened when it is needed, and replaced after any failure.
+type connection struct {
+	config *pgx.ConnConfig
+	worker string
+	conn   *pgx.Conn
 }
 
-func (p *protocol) declare(declaration, options object) (result, bool) {
-	return p.call(30*time.Second, "SELECT queen.worker_declare($1, $3, $2)", options, encode(declaration))
-}
-
-func (p *protocol) report(options object, reports ...object) (result, bool) {
-	if p.unanswered {
-		options["unanswered"] = []int{p.takes}
-	}
-	if options["state"] == nil && stopping.Err() != nil {
-		options["state"] = "stopping"
-	}
-	r, ok := p.call(30*time.Second, "SELECT queen.worker_report($1, $3, $2)", options, encode(append([]object{}, reports...)))
-	p.unanswered = p.unanswered && !ok
-	return r, ok
-}
-
-func (p *protocol) take() (result, bool) {
-	if p.unanswered {
-		_, ok := p.report(object{})
-		return result{More: true}, ok
-	}
-	p.takes = p.takes%1e9 + 1
-	r, ok := p.call(30*time.Second, "SELECT queen.worker_take($1, $3, options => $2)", object{"take": p.takes}, queues)
-	p.unanswered = !ok
-	return r, ok
-}
-
-func (p *protocol) wait(queues []string) (result, bool) {
-	return p.call(time.Minute, "CALL queen.worker_wait($1, $3, timeout => '30 s', options => $2)", object{}, queues)
-}
-
-func (p *protocol) call(deadline time.Duration, sql string, options object, argument any) (r result, ok bool) {
-	var err error
-	if p.conn == nil {
-		if p.conn, err = pgx.ConnectConfig(context.Background(), p.config); err != nil {
-			p.failed(err)
-			return r, false
-		}
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), deadline)
+// call passes the worker's id as $1, and the options as $2. The statement may sleep for timeout.
+func (c *connection) call(sql string, timeout time.Duration, options object, args ...any) (r result, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout+30*time.Second)
 	defer cancel()
-	options["backend_pid"] = int32(p.conn.PgConn().PID())
-	if err = p.conn.QueryRow(ctx, sql, workerID, encode(options), argument).Scan(&r); err != nil {
-		p.conn.Close(ctx)
-		p.failed(err)
-		return result{}, false
-	}
-	p.refused = nil
-	trouble.Store("")
-	if r.Declare {
-		declared.Store(false)
-	}
-	for _, problem := range r.Problems {
-		if _, known := logged.LoadOrStore(problem, true); !known {
-			go log.Printf("queue %q: %q", problem.Queue, problem.Error)
+	if c.conn == nil {
+		if c.conn, err = pgx.ConnectConfig(ctx, c.config); err != nil {
+			return r, err
 		}
 	}
-	return r, true
+	options["backend_pid"] = int32(c.conn.PgConn().PID())
+	if err = c.conn.QueryRow(ctx, sql, append([]any{c.worker, encode(options)}, args...)...).Scan(&r); err != nil {
+		c.conn.Close(ctx)
+		c.conn = nil
+	}
+	return r, err
 }
 
-func (p *protocol) failed(err error) {
-	p.conn, p.refused = nil, nil
-	reason := err.Error()
+// isRefusal recognizes a bad name or password, a missing database or extension, and a missing right.
+func isRefusal(err error) bool {
 	var refusal *pgconn.PgError
-	if errors.As(err, &refusal) && (refusal.Code == "22023" || slices.Contains([]string{"28", "3D", "3F", "42"}, refusal.Code[:2])) {
-		p.refused = err // a bad name or password, no such database or extension, a missing right
-	}
-	if trouble.Swap(reason) != reason {
-		go log.Print(reason) // a blocked log must not hold up heartbeats
-	}
+	return errors.As(err, &refusal) && regexp.MustCompile("^(22023|28|3D|3F|42)").MatchString(refusal.Code)
 }
 
-// ---- health: /live and /ready for an orchestrator ----
-
-var (
-	started = time.Now()
-	turned  atomic.Int64 // the uptime at the loop's last turn
-)
-
-func turn() { turned.Store(int64(time.Since(started))) }
-
-func health(response http.ResponseWriter, request *http.Request) {
-	switch path, reason := request.URL.Path, trouble.Load().(string); {
-	case path != "/live" && path != "/ready":
-		http.NotFound(response, request)
-	case time.Since(started)-time.Duration(turned.Load()) > 5*time.Minute:
-		http.Error(response, "the loop is stuck", http.StatusServiceUnavailable)
-	case path == "/ready" && stopping.Err() != nil:
-		http.Error(response, "stopping", http.StatusServiceUnavailable)
-	case path == "/ready" && reason != "":
-		http.Error(response, reason, http.StatusServiceUnavailable)
-	}
-}
-
-// ---- leases: heartbeats and outcomes ----
-
-type leases struct{ db *protocol }
-
-// report returns an answer without a status if the call has failed.
-func (l leases) report(j job, report object) answer {
-	turn()
-	report["id"], report["lease"] = j.ID, j.Lease
-	if r, ok := l.db.report(object{}, report); ok {
-		return r.Answers[0]
-	}
-	return answer{}
-}
-
-func (l leases) extend(j job) answer { return l.report(j, object{"outcome": "extend"}) }
-
-// settle records an outcome, however long that takes.
-func (l leases) settle(j job, outcome object) {
-	a := l.report(j, outcome)
-	for ; a.Status == "" || a.Status == "locked"; a = l.report(j, outcome) {
-		time.Sleep(500 * time.Millisecond)
-		if a.Status == "locked" {
-			l.extend(j)
-		}
-	}
-	if a.Error != "" {
-		log.Printf("%s: the server refused a part of the report: %q", j.ID, a.Error)
-	}
-	if reason := outcome["error"]; reason != nil {
-		log.Printf("%s, attempt %d: %q (%s)", j.ID, j.Attempt, reason, a.Status)
-	} else if a.Status != "done" {
-		log.Printf("%s, attempt %d: %s (%s)", j.ID, j.Attempt, outcome["outcome"], a.Status)
-	}
-}
-
-// ---- waiter: a second connection that always waits, so that the server notices if the process dies ----
-
-type waiter struct {
-	idle, closed atomic.Bool
-	ready        chan struct{} // signals that idle has become false
-}
-
-func (w *waiter) run(db *protocol) {
-	for !w.closed.Load() {
-		watched := []string{}
-		if w.idle.Load() {
-			watched = queues
-		}
-		r, ok := db.wait(watched)
-		if !ok || len(r.Ready) > 0 {
-			w.idle.Store(false)
-			select {
-			case w.ready <- struct{}{}:
-			default:
-			}
-		}
-		if !ok {
-			time.Sleep(time.Second)
-		}
-	}
-}
-
-// ---- loop: takes one job at a time, and runs it ----
-
-const grace = 2 * time.Second // for a handler whose context has ended
+// ---- a job's run ----
 
 // interrupted is a reason to stop a handler that is not the job's fault.
 type interrupted struct{ error }
 
-type loop struct {
-	db         *protocol
-	leases     leases
-	overdue    context.Context // ends STOP_TIMEOUT after SIGTERM
-	running    sync.Map        // the ids of jobs whose handlers have not returned
-	declaredAt time.Time
-	repeat     bool
-}
+var running sync.Map // the ids of jobs whose handlers have not returned
 
-func (l *loop) run() {
-	w := waiter{ready: make(chan struct{}, 1)}
-	go w.run(&protocol{config: l.db.config})
-	for stopping.Err() == nil {
-		turn()
-		if l.declare() && !w.idle.Load() && l.step(&w) {
-			continue
-		}
-		if l.db.refused != nil && !l.repeat { // a worker that has once worked keeps trying
-			log.Fatal("cannot start: ", l.db.refused)
-		}
-		select {
-		case <-w.ready:
-		case <-stopping.Done():
-		case <-time.After(time.Second):
-		}
-	}
-	w.closed.Store(true)
-	time.AfterFunc(5*time.Second, func() { os.Exit(0) }) // no outcome is left to wait for
-	l.db.report(object{"state": "stopped"})
-}
-
-// declare declares the worker if that is due, and returns false if the call has failed.
-func (l *loop) declare() bool {
-	if time.Since(l.declaredAt) < time.Second || declared.Swap(true) {
-		return true
-	}
-	var sources []object
-	for _, queue := range queues {
-		sources = append(sources, object{"queue": queue})
-	}
-	host, _ := os.Hostname()
-	r, ok := l.db.declare(
-		object{"name": "worker", "host": host, "pid": os.Getpid(), "library": "go", "version": "1", "slots": 1,
-			"sources": sources},
-		object{"repeat": l.repeat, "uptime": time.Since(started).Seconds()})
-	if !r.Done {
-		declared.Store(false)
-	}
-	if ok {
-		l.declaredAt, l.repeat = time.Now(), l.repeat || r.Done
-	}
-	return ok
-}
-
-// step works on a job, or else has the waiter watch the queues. It returns false if a call has failed.
-func (l *loop) step(w *waiter) bool {
-	r, ok := l.db.take()
-	if len(r.Deliveries) > 0 {
-		l.leases.settle(r.Deliveries[0], l.work(r.Deliveries[0]))
-	} else if ok && !r.More {
-		w.idle.Store(true)
-		if _, ok = l.db.report(object{"wake": true}); !ok {
-			w.idle.Store(false)
-		}
-	}
-	return ok
-}
-
-// work runs the handler, extends the lease meanwhile, and returns the outcome.
-func (l *loop) work(j job) object {
-	if stopping.Err() != nil {
-		return object{"outcome": "requeue"}
-	}
-	if _, runs := l.running.LoadOrStore(j.ID, true); runs {
+// work runs the handler, and leaves it behind if it goes on for two seconds after its context has ended.
+func work(ctx context.Context, j job) object {
+	if _, runs := running.LoadOrStore(j.ID, true); runs {
 		return object{"outcome": "requeue", "delay": 5, "error": "an earlier attempt is still running"}
 	}
 	if j.Key == "" {
@@ -404,36 +179,16 @@ func (l *loop) work(j job) object {
 	if j.TimeLimit > 0 {
 		limit = j.TimeLimit.duration()
 	}
-	ctx, cancel := context.WithCancelCause(l.overdue)
-	defer cancel(nil)
-	defer time.AfterFunc(limit, func() { cancel(fmt.Errorf("the time limit of %v was exceeded", limit)) }).Stop()
-	expiry := time.AfterFunc(j.LeaseTime.duration(), func() { cancel(interrupted{errors.New("the lease has expired")}) })
-	defer expiry.Stop()
-
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the time limit of %v was exceeded", limit))
+	defer cancel()
 	done := make(chan error, 2)
-	defer context.AfterFunc(ctx, func() { time.Sleep(grace); done <- context.Cause(ctx) })()
+	defer context.AfterFunc(ctx, func() { time.Sleep(2 * time.Second); done <- context.Cause(ctx) })()
 	go func() {
 		err := attempt(ctx, j)
-		l.running.Delete(j.ID)
+		running.Delete(j.ID)
 		done <- err
 	}()
-	for pause := j.Heartbeat; ; {
-		select {
-		case err := <-done:
-			return outcome(err)
-		case <-time.After(pause.duration()):
-		}
-		switch a := l.leases.extend(j); a.Status {
-		case "", "locked":
-			pause = min(pause, 500)
-		case "held":
-			pause = j.Heartbeat
-			expiry.Reset(a.LeaseTime.duration())
-			l.declare()
-		default:
-			cancel(interrupted{errors.New("the job is no longer this worker's")})
-		}
-	}
+	return outcome(<-done)
 }
 
 func attempt(ctx context.Context, j job) (err error) {
@@ -466,6 +221,229 @@ func outcome(err error) object {
 	return object{"outcome": "retry", "error": err.Error()}
 }
 
+// ---- the loop ----
+
+var (
+	queues      = os.Args[1:]
+	started     = time.Now()
+	stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	trouble     atomic.Value // why the last call failed, or ""
+	turned      atomic.Int64 // the uptime at the loop's last round
+)
+
+// lease is a job that the worker holds until the server has recorded its outcome.
+type lease struct {
+	job
+	stop   context.CancelCauseFunc // ends the handler's context
+	expiry *time.Timer
+	report atomic.Pointer[object] // "extend" while the handler runs, then its outcome
+}
+
+func (held *lease) set(report object) {
+	report["id"], report["lease"] = held.ID, held.Lease
+	held.report.Store(&report)
+}
+
+type loop struct {
+	db                          connection
+	overdue                     context.Context // ends STOP_TIMEOUT after SIGTERM
+	held                        []*lease
+	busy                        atomic.Bool   // the only slot is taken
+	due                         chan struct{} // signals that the next call is due
+	wake                        chan struct{} // asks the waker to end the present call
+	ticks                       <-chan time.Time
+	take, seen                  int64
+	mustDeclare, repeat, pooled bool
+	logged                      map[any]bool // the problems of queues, which every result repeats
+}
+
+// notify leaves a signal in a channel, unless one is there.
+func notify(signals chan struct{}) {
+	select {
+	case signals <- struct{}{}:
+	default:
+	}
+}
+
+func (l *loop) hurry() { notify(l.due) }
+
+// waker ends sleeping calls from a second connection. It ignores errors, because the loop asks again.
+func waker(db connection, wake chan struct{}) {
+	for range wake {
+		_, _ = db.call("SELECT queen.worker_report($1, NULL, $2)", 0, object{"wake": true})
+	}
+}
+
+func (l *loop) run() {
+	for {
+		turned.Store(int64(time.Since(started)))
+		select {
+		case <-l.due: // this call meets the demand
+		default:
+		}
+		state := l.state()
+		rest, err := l.round(state)
+		if err != nil {
+			l.failed(err)
+			rest = 500 * time.Millisecond
+		}
+		if state == "stopped" {
+			return
+		}
+		select {
+		case <-l.due:
+		case <-time.After(rest):
+		}
+	}
+}
+
+func (l *loop) state() string {
+	if stopping.Err() == nil {
+		return "working"
+	} else if len(l.held) > 0 || l.busy.Load() {
+		return "stopping"
+	}
+	return "stopped"
+}
+
+func (l *loop) failed(err error) {
+	if isRefusal(err) && !l.repeat { // a worker that has once worked keeps trying
+		log.Fatal("cannot start: ", err)
+	}
+	if trouble.Swap(err.Error()) != err.Error() {
+		go log.Print(err) // a blocked log must not hold up the loop
+	}
+}
+
+func (l *loop) declare() error {
+	var sources []object
+	for _, queue := range queues {
+		sources = append(sources, object{"queue": queue})
+	}
+	host, _ := os.Hostname()
+	r, err := l.db.call("SELECT queen.worker_declare($1, $3, $2)", 0,
+		object{"repeat": l.repeat, "uptime": time.Since(started).Seconds()},
+		encode(object{"name": "worker", "host": host, "pid": os.Getpid(), "library": "go", "version": "1", "slots": 1,
+			"sources": sources}))
+	if err == nil {
+		l.mustDeclare, l.repeat = false, l.repeat || r.Done
+		l.absorb(r, time.Now())
+	}
+	return err
+}
+
+// round makes one call, which states all that the worker holds. It returns how long the loop may rest.
+func (l *loop) round(state string) (rest time.Duration, err error) {
+	if l.mustDeclare {
+		if err = l.declare(); err != nil {
+			return 0, err
+		}
+	}
+	slots, timeout, reports := 1, 30*time.Second, []object{}
+	if l.busy.Load() {
+		slots = 0
+	}
+	for _, held := range l.held {
+		timeout, reports = 5*time.Second, append(reports, *held.report.Load())
+	}
+	l.take++
+	var r result
+	sentAt, answered := time.Now(), make(chan struct{})
+	go func() {
+		r, err = l.db.call("CALL queen.worker_wait($1, $3, slots => $4, reports => $5, timeout => $6, options => $2)",
+			timeout, object{"take": l.take, "seen": l.seen, "state": state}, queues, slots, encode(reports), timeout.String())
+		close(answered)
+	}()
+	if l.await(answered); err != nil {
+		return 0, err
+	}
+	l.seen, l.mustDeclare = l.take, r.Declare
+	l.absorb(r, sentAt)
+	return r.Again.duration(), nil
+}
+
+// await wakes the call once the next one is due, and again every 5 s. Behind a pooler, those wakes show that it lives.
+func (l *loop) await(answered chan struct{}) {
+	for isDue := false; ; {
+		select {
+		case <-l.due:
+			isDue = true
+		case <-l.ticks:
+		case <-answered:
+			if isDue {
+				l.hurry() // the loop must not rest
+			}
+			return
+		}
+		if isDue || l.pooled {
+			notify(l.wake)
+		}
+	}
+}
+
+func (l *loop) absorb(r result, sentAt time.Time) {
+	trouble.Store("")
+	l.pooled = r.Pooled
+	for _, problem := range r.Problems {
+		if !l.logged[problem] {
+			l.logged[problem] = true
+			go log.Printf("queue %q: %q", problem.Queue, problem.Error)
+		}
+	}
+	for i := len(r.Answers) - 1; i >= 0; i-- {
+		answer, held := r.Answers[i], l.held[i]
+		if answer.LeaseTime > 0 {
+			held.expiry.Reset(answer.LeaseTime.duration() - time.Since(sentAt))
+		}
+		if answer.Status == "held" || answer.Status == "locked" {
+			continue
+		}
+		if reason, _ := (*held.report.Load())["error"].(string); answer.Status != "done" || reason+answer.Error != "" {
+			go log.Printf("%s, attempt %d: %s %q", held.ID, held.Attempt, answer.Status, strings.TrimSpace(reason+" "+answer.Error))
+		}
+		held.expiry.Stop()
+		held.stop(interrupted{errors.New("the job is no longer this worker's")})
+		l.held = slices.Delete(l.held, i, i+1)
+	}
+	for _, j := range r.Deliveries {
+		l.start(j, j.LeaseTime.duration()-time.Since(sentAt))
+	}
+}
+
+func (l *loop) start(j job, leaseTime time.Duration) {
+	ctx, stop := context.WithCancelCause(l.overdue)
+	held := &lease{job: j, stop: stop}
+	held.expiry = time.AfterFunc(leaseTime, func() { stop(interrupted{errors.New("the lease has expired")}) })
+	held.set(object{"outcome": "extend"})
+	l.held = append(l.held, held)
+	if stopping.Err() != nil || leaseTime <= 0 {
+		l.finish(held, object{"outcome": "requeue"})
+		return
+	}
+	l.busy.Store(true)
+	go func() { l.finish(held, work(ctx, j)) }()
+}
+
+func (l *loop) finish(held *lease, outcome object) {
+	held.set(outcome)
+	l.busy.Store(false)
+	l.hurry()
+}
+
+// health answers /live and /ready for an orchestrator.
+func health(response http.ResponseWriter, request *http.Request) {
+	switch path, reason := request.URL.Path, trouble.Load().(string); {
+	case path != "/live" && path != "/ready":
+		http.NotFound(response, request)
+	case time.Since(started)-time.Duration(turned.Load()) > 5*time.Minute:
+		http.Error(response, "the loop is stuck", http.StatusServiceUnavailable)
+	case path == "/ready" && stopping.Err() != nil:
+		http.Error(response, "stopping", http.StatusServiceUnavailable)
+	case path == "/ready" && reason != "":
+		http.Error(response, reason, http.StatusServiceUnavailable)
+	}
+}
+
 func main() {
 	if len(queues) == 0 || os.Getenv("WORK_URL") == "" {
 		log.Fatal("usage: WORK_URL=http://... [STOP_TIMEOUT=25] [QUEEN_HEALTH=[HOST:]PORT] worker QUEUE...")
@@ -489,13 +467,20 @@ func main() {
 		server := http.Server{Addr: address, Handler: http.HandlerFunc(health), ReadTimeout: 10 * time.Second}
 		go func() { log.Fatal("QUEEN_HEALTH: ", server.ListenAndServe()) }()
 	}
+	id := make([]byte, 16)
+	if _, err := rand.Read(id); err != nil {
+		log.Fatal(err)
+	}
 	overdue, giveUp := context.WithCancelCause(context.Background())
+	l := loop{db: connection{config: config, worker: fmt.Sprintf("%x", id)}, overdue: overdue, mustDeclare: true,
+		due: make(chan struct{}, 1), wake: make(chan struct{}, 1), ticks: time.Tick(5 * time.Second), logged: map[any]bool{}}
 	context.AfterFunc(stopping, func() {
+		l.hurry()
 		time.Sleep(stopTimeout)
 		giveUp(interrupted{errors.New("the worker had to stop")})
 		time.Sleep(5 * time.Second) // the server does not answer; the job comes back when its lease ends
 		os.Exit(0)
 	})
-	db := &protocol{config: config}
-	(&loop{db: db, leases: leases{db}, overdue: overdue}).run()
+	go waker(l.db, l.wake)
+	l.run()
 }

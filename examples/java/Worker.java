@@ -13,8 +13,8 @@ import java.sql.*;
 import java.time.Instant;
 import java.util.*;
 import java.util.concurrent.*;
-import java.util.concurrent.atomic.*;
-import java.util.regex.Pattern;
+import java.util.regex.*;
+import java.util.stream.Stream;
 import org.postgresql.PGConnection;
 
 public class Worker {
@@ -85,9 +85,12 @@ public class Worker {
 
     // ---- the worker ----
 
+    static final UUID worker = UUID.randomUUID();
     static final long started = System.nanoTime();
+    static final Executor logger = Executors.newSingleThreadExecutor(); // a blocked log must not hold up the loop
     static volatile long overdueAt = Long.MAX_VALUE; // STOP_TIMEOUT after SIGTERM
-    static String[] queues;
+    static volatile long turnedAt; // when the loop's last round began
+    static volatile String trouble = "starting"; // why the last call failed, or null
 
     /** In milliseconds since the start. */
     static long now() {
@@ -99,123 +102,311 @@ public class Worker {
     }
 
     static void log(String text) {
-        System.err.println(Instant.now() + " " + text.replaceAll("\\p{Cc}", " "));
+        logger.execute(() -> System.err.println(Instant.now() + " " + text.replaceAll("\\p{Cc}", " ")));
     }
 
-    /** The calls, each with a deadline. One that fails returns null, and its connection is replaced. */
-    static class Protocol {
-        /** Java has no JSON parser, so the server flattens a result, with its only answer or delivery, into rows. */
-        static final String FLATTENED = """
-            SELECT key, value FROM queen.%s r, jsonb_each_text(r::jsonb
-                || coalesce(r #> '{answers,0}', r #> '{deliveries,0}', '{}')::jsonb || jsonb_build_object(
-                    'traceparent', substring((r #>> '{deliveries,0,headers}')::json ->> 'traceparent' FROM '^[ -~]+$'),
-                    'tracestate', substring((r #>> '{deliveries,0,headers}')::json ->> 'tracestate' FROM '^[ -~]+$')))""";
+    /** Repeats one call, which states all that the worker holds, and returns its next job. */
+    static class Loop {
+        final String[] queues;
+        final Session db = new Session(), waker = new Session();
+        final ScheduledExecutorService wakerThread = Executors.newSingleThreadScheduledExecutor();
+        final List<Lease> held = new ArrayList<>();
+        final Set<Json> logged = new HashSet<>(); // the problems of queues, which every result repeats
+        volatile CompletableFuture<Void> due = new CompletableFuture<>(); // completed when the next call is due
+        volatile boolean busy, calling, pooled; // busy: the only slot is taken
+        long take, seen;
+        boolean mustDeclare = true, repeat;
 
-        static final Executor logger = Executors.newSingleThreadExecutor(); // a blocked log must not hold up heartbeats
-        static final UUID worker = UUID.randomUUID();
-        static final AtomicBoolean declared = new AtomicBoolean();
-        static final AtomicReference<String> trouble = new AtomicReference<>("starting"); // why the last call failed
-
-        final Set<String> logged = new HashSet<>(Set.of("[]")); // the problems of queues, which every result repeats
-        Connection conn;
-        int takes;
-        boolean unanswered; // the last take may have taken a job that never arrived
-        SQLException refused; // why the last call failed, if the error is permanent
-
-        Map<String, String> declare(Map<String, ?> declaration, Map<String, ?> options) {
-            return call(30, FLATTENED.formatted("worker_declare(?, ?::jsonb, ?::jsonb)"), json(declaration), options);
+        Loop(String[] queues) {
+            this.queues = queues;
         }
 
-        Map<String, String> report(List<?> reports, Map<String, ?> options) {
-            var all = new HashMap<String, Object>(options);
-            all.putIfAbsent("state", stopping() ? "stopping" : null);
-            all.put("unanswered", unanswered ? List.of(takes) : null);
-            var result = call(30, FLATTENED.formatted("worker_report(?, ?::json, ?::jsonb)"), json(reports), all);
-            unanswered &= result == null;
-            return result;
-        }
-
-        Map<String, String> take() {
-            if (unanswered && report(List.of(), Map.of()) == null) {
-                return null;
+        void run() {
+            wakerThread.scheduleWithFixedDelay(this::wake, 5000, 5000, MILLISECONDS);
+            while (true) {
+                turnedAt = now();
+                due = new CompletableFuture<>();
+                String state = !stopping() ? "working" : busy || !held.isEmpty() ? "stopping" : "stopped";
+                long rest = 500;
+                try {
+                    rest = round(state);
+                } catch (SQLException e) {
+                    failed(e);
+                }
+                if (state.equals("stopped")) {
+                    return;
+                }
+                due.copy().completeOnTimeout(null, rest, MILLISECONDS).join();
             }
-            takes = takes % Integer.MAX_VALUE + 1;
-            var result = call(30, FLATTENED.formatted("worker_take(?, ?::text[], options => ?::jsonb)"), queues,
-                Map.of("take", takes));
-            unanswered = result == null;
-            return result;
         }
 
-        Map<String, String> await(String[] watched) {
-            return call(60, "CALL queen.worker_wait(?, ?::text[], timeout => '30 s', options => ?::jsonb)", watched, Map.of());
+        /** Returns how long the loop may rest. */
+        long round(String state) throws SQLException {
+            if (mustDeclare) {
+                declare();
+            }
+            int slots = busy ? 0 : 1, timeout = held.isEmpty() ? 30 : 5;
+            String reports = Json.write(held.stream().map(Lease::report).toList());
+            long sentAt = now();
+            try {
+                calling = true;
+                due.thenRunAsync(this::wake, wakerThread);
+                Json result = db.call("CALL queen.worker_wait(?, options => ?::jsonb, queues => ?::text[], slots => ?, "
+                        + "reports => ?::json, timeout => ?::interval)",
+                    timeout, Map.of("take", ++take, "seen", seen, "state", state), queues, slots, reports, timeout + " s");
+                seen = take;
+                mustDeclare = result.containsKey("declare");
+                absorb(result, sentAt);
+                return result.number("again_ms", 0);
+            } finally {
+                calling = false;
+            }
         }
 
-        Map<String, String> call(int seconds, String sql, Object argument, Map<String, ?> options) {
-            try (PreparedStatement statement = connection().prepareStatement(sql)) {
+        void declare() throws SQLException {
+            var process = ManagementFactory.getRuntimeMXBean(); // its name is pid@host
+            Json result = db.call("SELECT queen.worker_declare(?, options => ?::jsonb, declaration => ?::jsonb)", 0,
+                Map.of("repeat", repeat, "uptime", now() / 1000),
+                Json.write(Map.of("name", "worker", "host", process.getName().replaceFirst(".*@", ""), "pid", process.getPid(),
+                    "library", "java", "version", "1", "slots", 1,
+                    "sources", Arrays.stream(queues).map(queue -> Map.of("queue", queue)).toList())));
+            mustDeclare = false;
+            repeat |= result.containsKey("done");
+            absorb(result, now());
+        }
+
+        void absorb(Json result, long sentAt) {
+            trouble = null;
+            pooled = result.containsKey("pooled");
+            result.list("problems").stream().filter(logged::add)
+                .forEach(problem -> log("queue " + problem.text("queue") + ": " + problem.text("error")));
+            var reported = List.copyOf(held).iterator();
+            for (Json answer : result.list("answers")) {
+                Lease lease = reported.next();
+                if (answer.containsKey("lease_ms")) {
+                    lease.expiresAt = sentAt + answer.number("lease_ms", 0);
+                }
+                if (!Set.of("held", "locked").contains(answer.text("status"))) {
+                    held.remove(lease);
+                    lease.stop("interrupt", "the job is no longer this worker's");
+                    lease.logEnd(answer);
+                }
+            }
+            result.list("deliveries").forEach(delivery -> start(new Lease(delivery, sentAt)));
+        }
+
+        void start(Lease lease) {
+            held.add(lease);
+            busy = true;
+            lease.outcome.thenRun(this::finish);
+            lease.start();
+        }
+
+        void finish() {
+            busy = false;
+            hurry();
+        }
+
+        void hurry() {
+            due.complete(null);
+        }
+
+        /** Ends a sleeping call if the next one is due. Behind a pooler, regular wakes show the server that it lives. */
+        void wake() {
+            try {
+                if (calling && (due.isDone() || pooled)) {
+                    waker.call("SELECT queen.worker_report(?, NULL, ?::jsonb)", 0, Map.of("wake", true));
+                }
+            } catch (SQLException ignored) {
+                // The next wake follows in five seconds.
+            }
+        }
+
+        /** A worker that has once worked keeps trying, even after a bad name or password, or without a right. */
+        void failed(SQLException e) {
+            if (!repeat && String.valueOf(e.getSQLState()).matches("22023|(28|3D|3F|42)...")) {
+                System.err.println("cannot start: " + e.getMessage());
+                exit(1);
+            } else if (!e.toString().equals(trouble)) {
+                log(trouble = e.toString());
+            }
+        }
+
+        /** The shutdown hook, which keeps the process alive until the loop has ended. */
+        void stop(long timeoutMillis) {
+            overdueAt = now() + timeoutMillis;
+            hurry();
+            // If the server does not answer, the job comes back when its lease ends.
+            exit(new CompletableFuture<Integer>().completeOnTimeout(0, timeoutMillis + 5000, MILLISECONDS).join());
+        }
+    }
+
+    /** A job that the worker holds until the server has recorded its outcome. */
+    static class Lease {
+        static final ScheduledExecutorService clock = Executors.newSingleThreadScheduledExecutor();
+        static final Set<String> running = ConcurrentHashMap.newKeySet(); // the ids of jobs whose handlers have not returned
+
+        final CompletableFuture<Map<String, Object>> cause = new CompletableFuture<>(), outcome = new CompletableFuture<>();
+        final Thread handler = new Thread(this::run); // a new one for each job keeps thread-local values apart
+        final Json delivery;
+        final String id;
+        volatile long expiresAt;
+
+        Lease(Json delivery, long sentAt) {
+            this.delivery = delivery;
+            id = delivery.text("id");
+            expiresAt = sentAt + delivery.number("lease_ms", 0);
+        }
+
+        Map<String, Object> report() {
+            var report = new HashMap<>(outcome.getNow(Map.of("outcome", "extend")));
+            report.putAll(Map.of("id", id, "lease", delivery.text("lease")));
+            return report;
+        }
+
+        void start() {
+            if (stopping() || now() >= expiresAt) {
+                outcome.complete(Map.of("outcome", "requeue"));
+            } else if (!running.add(id)) {
+                outcome.complete(Map.of("outcome", "requeue", "delay", 5, "error", "an earlier attempt is still running"));
+            } else {
+                long began = now(), limit = delivery.number("time_limit_ms", DEFAULT_TIME_LIMIT_MS);
+                var watch = clock.scheduleWithFixedDelay(() -> {
+                    if (now() >= began + limit) {
+                        stop("retry", "the time limit of " + limit + " ms was exceeded");
+                    } else if (now() >= Math.min(overdueAt, expiresAt)) {
+                        stop("interrupt", overdueAt < expiresAt ? "the worker had to stop" : "the lease has expired");
+                    }
+                }, 100, 100, MILLISECONDS);
+                outcome.thenRun(() -> watch.cancel(false));
+                handler.start();
+            }
+        }
+
+        void run() {
+            Map<String, Object> result = Map.of("outcome", "complete");
+            try {
+                handle(job());
+            } catch (Postponed e) {
+                result = Map.of("outcome", "postpone", "error", String.valueOf(e.getMessage()), "delay", e.seconds);
+            } catch (RetryAfter e) {
+                result = Map.of("outcome", "retry", "error", e.toString(), "delay", e.seconds);
+            } catch (Throwable e) {
+                result = cause.getNow(Map.of("outcome", e instanceof Permanent ? "fail" : "retry", "error", e.toString()));
+            }
+            running.remove(id);
+            outcome.complete(result);
+        }
+
+        Job job() {
+            String message = delivery.text("message"), key = Objects.toString(delivery.text("idempotency_key"), id);
+            Json headers = Json.read(Objects.toString(delivery.text("headers"), "{}"));
+            headers.values().removeIf(value -> !value.toString().matches("[ -~]+")); // HTTP would refuse them
+            return new Job(delivery.text("queue"), id, (int) delivery.number("attempt", 1), key,
+                message != null ? message.getBytes(UTF_8) : Base64.getDecoder().decode(delivery.text("payload")),
+                message != null ? "application/json" : "application/octet-stream",
+                headers.text("traceparent"), headers.text("tracestate"));
+        }
+
+        /** Interrupts the handler, and leaves it behind if it goes on for two seconds. */
+        void stop(String as, String reason) {
+            if (!outcome.isDone() && cause.complete(Map.of("outcome", as, "error", reason))) {
+                handler.interrupt();
+                outcome.completeOnTimeout(cause.join(), 2000, MILLISECONDS);
+            }
+        }
+
+        void logEnd(Json answer) {
+            String reason = (report().getOrDefault("error", "") + " " + answer.getOrDefault("error", "")).strip();
+            if (!answer.text("status").equals("done") || !reason.isEmpty()) {
+                log("%s, attempt %d: %s %s".formatted(id, delivery.number("attempt", 1), answer.text("status"), reason));
+            }
+        }
+    }
+
+    /** A connection that is opened when it is needed, and replaced after any failure. */
+    static class Session {
+        Connection conn;
+
+        /** Passes the worker's id, the options, and then the arguments. The statement may sleep for timeout seconds. */
+        Json call(String sql, int timeout, Map<String, ?> options, Object... arguments) throws SQLException {
+            if (conn == null) {
+                var settings = new Properties(); // a prepareThreshold of 0 avoids named prepared statements, for poolers
+                settings.putAll(Map.of("prepareThreshold", "0", "socketTimeout", "10", "targetServerType", "primary"));
+                conn = DriverManager.getConnection(System.getenv("JDBC_URL"), settings);
+            }
+            try (PreparedStatement statement = conn.prepareStatement(sql)) {
                 var all = new HashMap<String, Object>(options);
                 all.put("backend_pid", conn.unwrap(PGConnection.class).getBackendPID());
-                conn.setNetworkTimeout(Runnable::run, seconds * 1000);
+                conn.setNetworkTimeout(Runnable::run, (timeout + 30) * 1000);
                 statement.setObject(1, worker);
-                statement.setObject(2, argument);
-                statement.setString(3, json(all));
-                var result = read(statement.executeQuery());
-                refused = null;
-                trouble.set(null);
-                if (result.containsKey("declare")) {
-                    declared.set(false);
+                statement.setString(2, Json.write(all));
+                for (int i = 0; i < arguments.length; i++) {
+                    statement.setObject(3 + i, arguments[i]);
                 }
-                if (logged.add(result.getOrDefault("problems", "[]"))) {
-                    logger.execute(() -> log("problems with queues: " + result.get("problems")));
-                }
-                return result;
+                ResultSet rows = statement.executeQuery();
+                rows.next();
+                return Json.read(rows.getString(1));
             } catch (SQLException e) {
-                failed(e);
-                return null;
-            }
-        }
-
-        Connection connection() throws SQLException {
-            if (conn == null) {
-                var options = new Properties(); // a prepareThreshold of 0 avoids named prepared statements, for poolers
-                options.putAll(Map.of("prepareThreshold", "0", "socketTimeout", "10", "targetServerType", "primary"));
-                conn = DriverManager.getConnection(System.getenv("JDBC_URL"), options);
-            }
-            return conn;
-        }
-
-        static Map<String, String> read(ResultSet rows) throws SQLException {
-            var result = new HashMap<String, String>();
-            while (rows.next()) {
-                if (rows.getMetaData().getColumnCount() == 2) {
-                    result.put(rows.getString(1), rows.getString(2));
-                } else { // a CALL cannot be flattened, but only two of its fields matter
-                    var fields = Pattern.compile("[{,]\\s*\"(declare|ready)\"\\s*:\\s*(true|\\[\\s*\\{)").matcher(rows.getString(1));
-                    fields.results().forEach(field -> result.put(field.group(1), "true"));
+                try (Connection broken = conn) {
+                    conn = null;
+                    throw e;
                 }
             }
-            return result;
+        }
+    }
+
+    /** A JSON object. Java has no parser, so this one reads what the server writes; use your own library instead. */
+    static class Json extends HashMap<String, Object> {
+        static final Pattern TOKEN = Pattern.compile("\"(?:[^\"\\\\]++|\\\\.)*+\"|[\\[\\]{}]|[\\w.+-]+");
+        static final Pattern ESCAPE = Pattern.compile("\\\\(?:u(....)|.)");
+
+        String text(String key) {
+            return get(key) instanceof String text ? text : null;
         }
 
-        void failed(SQLException e) {
-            // A bad name or password, no such database or extension, a missing right.
-            refused = String.valueOf(e.getSQLState()).matches("22023|(28|3D|3F|42)...") ? e : null;
-            String reason = e.toString();
-            if (!reason.equals(trouble.getAndSet(reason))) {
-                logger.execute(() -> log(reason));
-            }
-            try (Connection broken = conn) {
-                conn = null;
-            } catch (SQLException ignored) {
-                // It is replaced anyway.
-            }
+        long number(String key, long otherwise) {
+            return get(key) instanceof Double number ? number.longValue() : otherwise;
+        }
+
+        List<Json> list(String key) {
+            return get(key) instanceof List<?> list ? list.stream().map(Json.class::cast).toList() : List.of();
+        }
+
+        static Json read(String text) {
+            return (Json) next(TOKEN.matcher(text));
+        }
+
+        /** Returns null at the end of an object or array, and false for JSON's null. */
+        static Object next(Matcher tokens) {
+            String token = tokens.find() ? tokens.group() : "}";
+            return switch (token.charAt(0)) {
+                case '{' -> {
+                    var object = new Json();
+                    while (next(tokens) instanceof String key) {
+                        object.put(key, next(tokens));
+                    }
+                    yield object;
+                }
+                case '[' -> Stream.generate(() -> next(tokens)).takeWhile(Objects::nonNull).toList();
+                case '}', ']' -> null;
+                case '"' -> ESCAPE.matcher(token.substring(1, token.length() - 1)).replaceAll(Json::unescape);
+                case 't', 'f', 'n' -> token.equals("true");
+                default -> Double.valueOf(token);
+            };
+        }
+
+        static String unescape(MatchResult escape) {
+            return Matcher.quoteReplacement(escape.group(1) != null ? Character.toString(Integer.parseInt(escape.group(1), 16))
+                : escape.group().replace("\\/", "/").translateEscapes());
         }
 
         /** In ASCII, which a database of any encoding accepts. */
-        static String json(Object value) {
+        static String write(Object value) {
             if (value instanceof Map<?, ?> map) {
-                return map.keySet().stream().map(key -> json(key) + ":" + json(map.get(key))).collect(joining(",", "{", "}"));
+                return map.keySet().stream().map(key -> write(key) + ":" + write(map.get(key))).collect(joining(",", "{", "}"));
             } else if (value instanceof List<?> list) {
-                return list.stream().map(Protocol::json).collect(joining(",", "[", "]"));
+                return list.stream().map(Json::write).collect(joining(",", "[", "]"));
             } else if (value instanceof String text) {
                 return text.chars()
                     .mapToObj(c -> c < ' ' || c > '~' || c == '"' || c == '\\' ? "\\u%04x".formatted(c) : Character.toString(c))
@@ -227,13 +418,11 @@ public class Worker {
 
     /** /live and /ready for an orchestrator. */
     static class Health {
-        static volatile long turnedAt;
-
         static void serve(String address) throws IOException {
             int colon = address.lastIndexOf(':'), port = Integer.parseInt(address.substring(colon + 1));
             var server = HttpServer.create(new InetSocketAddress(colon > 0 ? address.substring(0, colon) : "0.0.0.0", port), 0);
             server.createContext("/live", exchange -> answer(exchange, null));
-            server.createContext("/ready", exchange -> answer(exchange, stopping() ? "stopping" : Protocol.trouble.get()));
+            server.createContext("/ready", exchange -> answer(exchange, stopping() ? "stopping" : trouble));
             server.setExecutor(Executors.newCachedThreadPool()); // a silent client must not hold up the others
             server.start();
         }
@@ -244,209 +433,6 @@ public class Worker {
                 exchange.sendResponseHeaders(reason == null ? 200 : 503, 0);
                 exchange.getResponseBody().write(Objects.toString(reason, "ok").getBytes(UTF_8));
             }
-        }
-    }
-
-    /** Heartbeats and outcomes. */
-    record Leases(Protocol db) {
-        /** The answer has an empty status if the call has failed. */
-        Map<String, String> report(Map<String, String> delivery, Map<String, ?> outcome) {
-            Health.turnedAt = now();
-            var report = new HashMap<String, Object>(outcome);
-            report.putAll(Map.of("id", delivery.get("id"), "lease", delivery.get("lease")));
-            return Objects.requireNonNullElse(db.report(List.of(report), Map.of()), Map.of("status", ""));
-        }
-
-        Map<String, String> extend(Map<String, String> delivery) {
-            return report(delivery, Map.of("outcome", "extend"));
-        }
-
-        /** Records an outcome, however long that takes. */
-        void settle(Map<String, String> delivery, Map<String, Object> outcome) throws InterruptedException {
-            Map<String, String> answer;
-            while (Set.of("", "locked").contains((answer = report(delivery, outcome)).get("status"))) {
-                Thread.sleep(500);
-                if (answer.get("status").equals("locked")) {
-                    extend(delivery);
-                }
-            }
-            if (answer.containsKey("error")) {
-                log(delivery.get("id") + ": the server refused a part of the report: " + answer.get("error"));
-            }
-            if (!answer.get("status").equals("done") || outcome.containsKey("error")) {
-                log("%s, attempt %s: %s (%s)".formatted(delivery.get("id"), delivery.get("attempt"),
-                    outcome.getOrDefault("error", outcome.get("outcome")), answer.get("status")));
-            }
-        }
-    }
-
-    /** A second connection that always waits, so that the server notices if the process dies. */
-    static class Waiter {
-        final BlockingQueue<Boolean> ready = new ArrayBlockingQueue<>(1); // signals that idle has become false
-        volatile boolean idle, closed;
-
-        Void run() throws InterruptedException {
-            for (var db = new Protocol(); !closed; ) {
-                var result = db.await(idle ? queues : new String[0]);
-                if (result == null || result.containsKey("ready")) {
-                    idle = false;
-                    ready.offer(true);
-                }
-                Thread.sleep(result == null ? 1000 : 0);
-            }
-            return null;
-        }
-    }
-
-    /** Runs a handler. A new thread for each job keeps thread-local values apart. */
-    static class Attempt extends Thread {
-        static final long GRACE_MS = 2000; // for a handler that has been interrupted
-        static final Set<String> running = ConcurrentHashMap.newKeySet(); // the ids of jobs
-
-        final CompletableFuture<Map<String, Object>> cause = new CompletableFuture<>(), outcome = new CompletableFuture<>();
-        final Job job;
-
-        Attempt(Map<String, String> d) {
-            boolean isJson = d.containsKey("message");
-            job = new Job(d.get("queue"), d.get("id"), Integer.parseInt(d.get("attempt")),
-                d.getOrDefault("idempotency_key", d.get("id")),
-                isJson ? d.get("message").getBytes(UTF_8) : Base64.getDecoder().decode(d.get("payload")),
-                isJson ? "application/json" : "application/octet-stream", d.get("traceparent"), d.get("tracestate"));
-        }
-
-        @Override
-        public void run() {
-            Map<String, Object> result;
-            try {
-                handle(job);
-                result = Map.of("outcome", "complete");
-            } catch (Postponed e) {
-                result = Map.of("outcome", "postpone", "error", String.valueOf(e.getMessage()), "delay", e.seconds);
-            } catch (RetryAfter e) {
-                result = Map.of("outcome", "retry", "error", e.toString(), "delay", e.seconds);
-            } catch (Throwable e) {
-                result = cause.getNow(Map.of("outcome", e instanceof Permanent ? "fail" : "retry", "error", e.toString()));
-            }
-            running.remove(job.id());
-            outcome.complete(result);
-        }
-
-        void cancel(String as, String reason) {
-            if (cause.complete(Map.of("outcome", as, "error", reason))) {
-                interrupt();
-                outcome.completeOnTimeout(cause.join(), GRACE_MS, MILLISECONDS);
-            }
-        }
-
-        boolean endsWithin(long millis) {
-            return outcome.thenApply(result -> true).completeOnTimeout(false, millis, MILLISECONDS).join();
-        }
-    }
-
-    /** Takes one job at a time, and runs it. */
-    static class Loop {
-        final ScheduledExecutorService threads = Executors.newScheduledThreadPool(2);
-        final Protocol db = new Protocol();
-        final Leases leases = new Leases(db);
-        final Waiter waiter = new Waiter();
-        volatile long leaseEnd;
-        long declareAt;
-        boolean repeat;
-
-        void run() throws InterruptedException {
-            threads.submit(waiter::run);
-            while (!stopping()) {
-                Health.turnedAt = now();
-                if (declare() && !waiter.idle && step()) {
-                    continue;
-                }
-                if (db.refused != null && !repeat) { // a worker that has once worked keeps trying
-                    log("cannot start: " + db.refused.getMessage());
-                    exit(1);
-                }
-                waiter.ready.poll(1000, MILLISECONDS);
-            }
-            waiter.closed = true;
-            threads.schedule(() -> exit(0), 5000, MILLISECONDS); // no outcome is left to wait for
-            db.report(List.of(), Map.of("state", "stopped"));
-        }
-
-        /** Declares the worker if that is due; false if the call has failed. */
-        boolean declare() {
-            if (now() < declareAt || Protocol.declared.getAndSet(true)) {
-                return true;
-            }
-            var process = ManagementFactory.getRuntimeMXBean(); // its name is pid@host
-            var result = db.declare(
-                Map.of("name", "worker", "host", process.getName().replaceFirst(".*@", ""), "pid", process.getPid(),
-                    "library", "java", "version", "1", "slots", 1,
-                    "sources", Arrays.stream(queues).map(queue -> Map.of("queue", queue)).toList()),
-                Map.of("repeat", repeat, "uptime", now() / 1000));
-            if (result != null && result.containsKey("done")) {
-                repeat = true;
-            } else {
-                Protocol.declared.set(false);
-            }
-            declareAt = result == null ? 0 : now() + 1000;
-            return result != null;
-        }
-
-        /** Works on a job, or else has the waiter watch the queues; false if a call has failed. */
-        boolean step() throws InterruptedException {
-            var result = db.take();
-            if (result != null && result.containsKey("lease")) {
-                leases.settle(result, work(result));
-            } else if (result != null && !result.containsKey("more")) {
-                waiter.idle = true;
-                if ((result = db.report(List.of(), Map.of("wake", true))) == null) {
-                    waiter.idle = false;
-                }
-            }
-            return result != null;
-        }
-
-        /** Runs the handler, extends the lease meanwhile, and returns the outcome. */
-        Map<String, Object> work(Map<String, String> delivery) {
-            if (stopping()) {
-                return Map.of("outcome", "requeue");
-            }
-            if (!Attempt.running.add(delivery.get("id"))) {
-                return Map.of("outcome", "requeue", "delay", 5, "error", "an earlier attempt is still running");
-            }
-            long began = now(), heartbeat = Long.parseLong(delivery.get("heartbeat_ms"));
-            long limit = Optional.ofNullable(delivery.get("time_limit_ms")).map(Long::valueOf).orElse(DEFAULT_TIME_LIMIT_MS);
-            leaseEnd = began + Long.parseLong(delivery.get("lease_ms"));
-            var attempt = new Attempt(delivery);
-            attempt.start();
-            var watch = threads.scheduleWithFixedDelay(() -> { // on another thread, because a heartbeat may hang
-                if (now() >= began + limit) {
-                    attempt.cancel("retry", "the time limit of " + limit + " ms was exceeded");
-                } else if (now() >= Math.min(overdueAt, leaseEnd)) {
-                    attempt.cancel("interrupt", overdueAt < leaseEnd ? "the worker had to stop" : "the lease has expired");
-                }
-            }, 100, 100, MILLISECONDS);
-            for (long pause = heartbeat; !attempt.endsWithin(pause); ) {
-                var answer = leases.extend(delivery);
-                switch (answer.get("status")) {
-                    case "", "locked" -> pause = Math.min(pause, 500);
-                    case "held" -> {
-                        pause = heartbeat;
-                        leaseEnd = now() + Long.parseLong(answer.get("lease_ms"));
-                        declare();
-                    }
-                    default -> attempt.cancel("interrupt", "the job is no longer this worker's");
-                }
-            }
-            watch.cancel(false);
-            return attempt.outcome.join();
-        }
-
-        /** The shutdown hook, which keeps the process alive until the loop has ended. */
-        void stop(long timeoutMillis) {
-            overdueAt = now() + timeoutMillis;
-            waiter.ready.offer(true);
-            // If the server does not answer, the job comes back when its lease ends.
-            exit(new CompletableFuture<Integer>().completeOnTimeout(0, timeoutMillis + 5000, MILLISECONDS).join());
         }
     }
 
@@ -461,9 +447,8 @@ public class Worker {
             exit(1);
         }
         try {
-            queues = args;
             long stopTimeout = (long) (Double.parseDouble(System.getenv().getOrDefault("STOP_TIMEOUT", "25")) * 1000);
-            var loop = new Loop();
+            var loop = new Loop(args);
             Runtime.getRuntime().addShutdownHook(new Thread(() -> loop.stop(stopTimeout)));
             DriverManager.getDriver(System.getenv("JDBC_URL")); // getConnection's error would show the password
             if (!System.getenv().getOrDefault("QUEEN_HEALTH", "").isEmpty()) {

@@ -78,22 +78,283 @@ function now(): float
     return hrtime(true) / 1e9;
 }
 
+/** Drops the line if the log is blocked, which must not hold up the loop. */
 function say(string $text): void
 {
-    error_log(date('c') . ' ' . preg_replace('/[[:cntrl:]]/', ' ', $text));
+    [$write, $none] = [[STDERR], null];
+    if (@stream_select($none, $write, $none, 0) !== 0) {
+        error_log(date('c') . ' ' . preg_replace('/[[:cntrl:]]/', ' ', $text));
+    }
 }
 
-/** What all parts know of the worker. */
-class State
+/** In ASCII, which a database of any encoding accepts. */
+function json(array $value): string
 {
-    public static string $id;
-    public static bool $declared = false;
-    public static string $trouble = 'starting'; // why the last call failed
-    public static float $overdueAt = INF; // STOP_TIMEOUT after SIGTERM
+    return json_encode($value, JSON_INVALID_UTF8_SUBSTITUTE);
+}
 
-    public static function stopping(): bool
+class CallFailed extends Exception
+{
+    public function __construct(string $message, public readonly string $sqlstate = '')
     {
-        return self::$overdueAt < INF;
+        parent::__construct($message);
+    }
+}
+
+/** It is opened when it is needed, and replaced after any failure. Its call goes on while the handler runs. */
+class Connection
+{
+    private ?PgSql\Connection $conn = null;
+    private float $deadline;
+
+    public function __construct(private readonly string $worker)
+    {
+        register_shutdown_function($this->close(...)); // unlike a destructor, this also runs after a fatal error
+    }
+
+    /** Passes the worker's id as $1, and the options as $2. The statement may sleep for $timeout seconds. */
+    public function send(string $sql, int $timeout, array $options, string|int ...$arguments): void
+    {
+        if ($this->conn && ($this->isBusy() || pg_connection_status($this->conn) !== PGSQL_CONNECTION_OK)) {
+            $this->close(); // the last call, for whose result nobody has waited, hangs or has failed
+        }
+        // The rest comes from PGHOST and so on. The statements have no names, so they work through poolers.
+        $this->conn ??= @pg_connect('connect_timeout=10 client_encoding=UTF8 target_session_attrs=primary', PGSQL_CONNECT_FORCE_NEW)
+            ?: throw new CallFailed(error_get_last()['message']);
+        $this->deadline = now() + $timeout + 30;
+        $options['backend_pid'] = pg_get_pid($this->conn);
+        @pg_send_query_params($this->conn, $sql, [$this->worker, json($options), ...$arguments]);
+    }
+
+    /** Returns null if the call does not end within so many seconds, or before a signal. */
+    public function receive(int $seconds): ?object
+    {
+        if ($this->isBusy()) {
+            [$read, $none] = [[pg_socket($this->conn)], null];
+            @stream_select($read, $none, $none, $seconds);
+        }
+        if ($this->isBusy()) {
+            return now() < $this->deadline ? null : throw new CallFailed('the server does not answer');
+        }
+        for ($rows = null; $next = pg_get_result($this->conn); ) {
+            $rows = $next; // a second one means that the commit has failed
+        }
+        if (!$rows || pg_result_error($rows)) {
+            throw new CallFailed(pg_last_error($this->conn), $rows ? (string) pg_result_error_field($rows, PGSQL_DIAG_SQLSTATE) : '');
+        }
+        return json_decode(pg_fetch_row($rows)[0], flags: JSON_THROW_ON_ERROR);
+    }
+
+    public function close(): void
+    {
+        if ($this->isBusy()) {
+            @socket_shutdown(socket_import_stream(pg_socket($this->conn))); // or PHP would wait for the statement to end
+        }
+        $this->conn = null;
+    }
+
+    private function isBusy(): bool
+    {
+        return $this->conn && @pg_connection_busy($this->conn) && pg_connection_status($this->conn) === PGSQL_CONNECTION_OK;
+    }
+}
+
+/** A job that the worker holds until the server has recorded its outcome. */
+class Lease
+{
+    public array $report = ['outcome' => 'extend']; // then the outcome
+    public ?array $cause = null; // the outcome if the handler gives up
+
+    public function __construct(public readonly object $job, public float $expiresAt) {}
+}
+
+/** Repeats one call, which states all that the worker holds, and returns its next job. */
+class Loop
+{
+    private readonly Connection $db, $waker;
+    private readonly float $startedAt;
+    private array $held = []; // of Lease
+    private ?Lease $running = null; // it has the only slot
+    private int $take = 0, $seen = 0;
+    private bool $mustDeclare = true, $repeat = false, $pooled = false;
+    private bool $due = false; // the next call is due
+    private ?float $sentAt = null; // while a call is under way
+    private float $restUntil = 0, $wakeAt = 0;
+    private float $overdueAt = INF; // STOP_TIMEOUT after SIGTERM
+    private string $state = 'working'; // as the last call has stated it
+    private string $trouble = 'starting'; // why the last call failed
+    private array $logged = []; // the problems of queues, which every result repeats
+
+    /** @param list<string> $queues */
+    public function __construct(private readonly array $queues)
+    {
+        $worker = bin2hex(random_bytes(16));
+        [$this->db, $this->waker, $this->startedAt] = [new Connection($worker), new Connection($worker), now()];
+    }
+
+    public function run(): void
+    {
+        // If the server does not answer a stopping worker, its job comes back when the lease ends.
+        while (($this->state !== 'stopped' || $this->sentAt) && now() < $this->overdueAt + 5) {
+            $this->turn(1);
+            if ($this->running) {
+                $this->finish($this->start($this->running));
+            }
+        }
+    }
+
+    public function stop(float $timeout): void
+    {
+        $this->overdueAt = min($this->overdueAt, now() + $timeout);
+        $this->hurry();
+    }
+
+    private function hurry(): void
+    {
+        [$this->due, $this->wakeAt] = [true, 0];
+    }
+
+    /** Moves the loop on, and waits for at most so many seconds. */
+    private function turn(int $seconds): void
+    {
+        Health::turn($this->overdueAt < INF ? 'stopping' : $this->trouble);
+        try {
+            if ($this->sentAt) {
+                $this->wake();
+                if ($result = $this->db->receive($seconds)) {
+                    $this->absorb($result);
+                }
+            } elseif ($this->due || now() >= $this->restUntil) {
+                $this->round();
+            } else {
+                usleep((int) (1e6 * max(0, min($seconds, $this->restUntil - now()))));
+            }
+        } catch (CallFailed $e) {
+            $this->failed($e);
+        }
+    }
+
+    /** Sends the next call. */
+    private function round(): void
+    {
+        [$this->due, $this->sentAt] = [false, now()];
+        $this->state = $this->overdueAt === INF ? 'working' : ($this->held || $this->running ? 'stopping' : 'stopped');
+        if ($this->mustDeclare && $this->state !== 'stopped') {
+            $this->db->send('SELECT queen.worker_declare($1, $3, $2)', 0,
+                ['repeat' => $this->repeat, 'uptime' => (int) (now() - $this->startedAt)],
+                json(['name' => 'worker', 'host' => gethostname(), 'pid' => getmypid(), 'library' => 'php', 'version' => '1',
+                    'slots' => 1, 'sources' => array_map(fn (string $queue) => ['queue' => $queue], $this->queues)]));
+            return;
+        }
+        $timeout = $this->held ? 5 : 30;
+        $queues = implode(',', array_map(fn (string $name) => '"' . addcslashes($name, '"\\') . '"', $this->queues));
+        $reports = array_map(fn (Lease $l) => ['id' => $l->job->id, 'lease' => $l->job->lease, ...$l->report], $this->held);
+        $this->db->send('CALL queen.worker_wait($1, $3, slots => $4, reports => $5, timeout => $6, options => $2)', $timeout,
+            ['take' => ++$this->take, 'seen' => $this->seen, 'state' => $this->state, 'may_block' => true],
+            '{' . $queues . '}', $this->running ? 0 : 1, json($reports), "$timeout s");
+    }
+
+    /** Ends a sleeping call if the next one is due. Behind a pooler, regular wakes show the server that it lives. */
+    private function wake(): void
+    {
+        if (($this->due || $this->pooled) && now() >= $this->wakeAt) {
+            $this->wakeAt = now() + 5;
+            try {
+                $this->waker->send('SELECT queen.worker_report($1, NULL, $2)', 0, ['wake' => true]);
+            } catch (CallFailed) {
+                // The next wake follows in five seconds.
+            }
+        }
+    }
+
+    private function absorb(object $result): void
+    {
+        if ($this->mustDeclare) {
+            [$this->mustDeclare, $this->repeat] = [false, $this->repeat || isset($result->done)];
+        } else {
+            [$this->seen, $this->mustDeclare] = [$this->take, isset($result->declare)];
+        }
+        foreach ($result->problems ?? [] as $problem) {
+            if (!in_array($text = "queue $problem->queue: $problem->error", $this->logged, true)) {
+                say($this->logged[] = $text);
+            }
+        }
+        foreach ($result->answers ?? [] as $i => $answer) {
+            $lease = $this->held[$i];
+            if (isset($answer->lease_ms)) {
+                $lease->expiresAt = $this->sentAt + $answer->lease_ms / 1000;
+            }
+            if ($answer->status !== 'held' && $answer->status !== 'locked') {
+                unset($this->held[$i]);
+                $lease->cause ??= ['outcome' => 'interrupt', 'error' => "the job is no longer this worker's"];
+                $reason = trim(($lease->report['error'] ?? '') . ' ' . ($answer->error ?? ''));
+                if ($answer->status !== 'done' || $reason) {
+                    say("{$lease->job->id}, attempt {$lease->job->attempt}: $answer->status $reason");
+                }
+            }
+        }
+        $this->held = array_values($this->held);
+        foreach ($result->deliveries ?? [] as $job) {
+            $this->held[] = $this->running = new Lease($job, $this->sentAt + $job->lease_ms / 1000);
+        }
+        [$this->sentAt, $this->trouble, $this->pooled] = [null, '', isset($result->pooled)];
+        $this->restUntil = now() + ($result->again_ms ?? 0) / 1000;
+    }
+
+    private function failed(CallFailed $e): void
+    {
+        $this->db->close();
+        if ($this->trouble !== $e->getMessage()) {
+            say($this->trouble = $e->getMessage());
+        }
+        // A bad name, no such extension, a missing right. A worker that has once worked keeps trying.
+        if (!$this->repeat && preg_match('/^(22023|3F|42)/', $e->sqlstate)) {
+            exit(1);
+        }
+        $this->sentAt = null;
+        $this->restUntil = now() + ($this->running ? $this->running->job->heartbeat_ms / 1000 : 0.5); // connecting blocks the handler
+    }
+
+    /** Runs the handler, and returns the outcome. */
+    private function start(Lease $lease): array
+    {
+        if ($this->overdueAt < INF || now() >= $lease->expiresAt) {
+            return ['outcome' => 'requeue'];
+        }
+        $lease->job->idempotency_key ??= $lease->job->id;
+        $began = now();
+        try {
+            handle($lease->job, fn () => $this->heartbeat($lease, $began));
+            return ['outcome' => 'complete'];
+        } catch (Postponed $e) {
+            return ['outcome' => 'postpone', 'error' => $e->getMessage(), 'delay' => $e->seconds];
+        } catch (Throwable $e) {
+            return $lease->cause ?? ['outcome' => $e instanceof Permanent ? 'fail' : 'retry',
+                'error' => $e::class . ': ' . $e->getMessage(), 'delay' => $e instanceof RetryAfter ? $e->seconds : null];
+        }
+    }
+
+    private function heartbeat(Lease $lease, float $began): void
+    {
+        // Times come first, so that a handler gets to see what it has received while the loop was connecting.
+        $limit = $lease->job->time_limit_ms ?? DEFAULT_TIME_LIMIT_MS;
+        $lease->cause ??= match (true) {
+            now() >= $began + $limit / 1000 => ['outcome' => 'retry', 'error' => "the time limit of $limit ms was exceeded"],
+            now() >= $this->overdueAt => ['outcome' => 'interrupt', 'error' => 'the worker had to stop'],
+            now() >= $lease->expiresAt => ['outcome' => 'interrupt', 'error' => 'the lease has expired'],
+            default => null,
+        };
+        if ($lease->cause) {
+            throw new Abandoned($lease->cause['error']);
+        }
+        $this->turn(0);
+    }
+
+    private function finish(array $outcome): void
+    {
+        [$this->running->report, $this->running] = [$outcome, null];
+        $this->overdueAt = max($this->overdueAt, now()); // a late outcome gets its five seconds, too
+        $this->hurry();
     }
 }
 
@@ -113,7 +374,7 @@ class Health
             return;
         }
         self::$child = null;
-        for ([$clients, $trouble, $turnedAt] = [[], State::$trouble, now()]; ; ) {
+        for ([$clients, $trouble, $turnedAt] = [[], 'starting', now()]; ; ) {
             [$read, $none] = [[$parent, $server, ...$clients], null];
             foreach (@stream_select($read, $none, $none, null) ? $read : [] as $socket) {
                 if ($socket === $parent) {
@@ -138,331 +399,11 @@ class Health
         fclose($client);
     }
 
-    public static function turn(): void
+    public static function turn(string $trouble): void
     {
         if (self::$child) {
-            @fwrite(self::$child, urlencode(State::stopping() ? 'stopping' : State::$trouble) . "\n");
+            @fwrite(self::$child, urlencode($trouble) . "\n");
         }
-    }
-}
-
-/** The calls, each with a deadline. One that fails returns null, and its connection is replaced. */
-class Protocol
-{
-    public bool $refused = false; // the last call failed with a permanent error
-    private ?PgSql\Connection $conn = null;
-    private float $deadline = 0;
-    private int $takes = 0;
-    private bool $unanswered = false; // the last take may have taken a job that never arrived
-    private static array $logged = []; // the problems of queues, which every result repeats
-
-    public function __construct()
-    {
-        register_shutdown_function($this->disconnect(...)); // unlike a destructor, this also runs after a fatal error
-    }
-
-    public function declare(array $declaration, array $options): ?object
-    {
-        return $this->call('SELECT queen.worker_declare($1, $2, $3)', self::json($declaration), $options);
-    }
-
-    public function report(array $reports, array $options = []): ?object
-    {
-        $options += ['state' => State::stopping() ? 'stopping' : null, 'unanswered' => $this->unanswered ? [$this->takes] : []];
-        $result = $this->call('SELECT queen.worker_report($1, $2, $3)', self::json($reports), $options);
-        $this->unanswered = $this->unanswered && !$result;
-        return $result;
-    }
-
-    public function take(array $queues): ?object
-    {
-        if ($this->unanswered && !$this->report([])) {
-            return null;
-        }
-        $this->takes = $this->takes % 1_000_000_000 + 1;
-        $result = $this->call('SELECT queen.worker_take($1, $2, options => $3)', self::texts($queues), ['take' => $this->takes]);
-        $this->unanswered = !$result;
-        return $result;
-    }
-
-    public function beginWait(array $queues): void
-    {
-        $this->send(60, "CALL queen.worker_wait($1, $2, timeout => '30 s', options => $3)", self::texts($queues), []);
-    }
-
-    private function call(string $sql, string $argument, array $options): ?object
-    {
-        $this->send(30, $sql, $argument, $options);
-        do {
-            if (now() > State::$overdueAt + 5) {
-                exit(0); // a job that this leaves behind comes back when its lease ends
-            }
-        } while (!$this->endsWithin(1));
-        return $this->result();
-    }
-
-    private function send(int $seconds, string $sql, string $argument, array $options): void
-    {
-        // The rest comes from PGHOST and so on. The statements have no names, so they work through poolers.
-        $settings = 'connect_timeout=10 client_encoding=UTF8 target_session_attrs=primary';
-        $this->conn ??= @pg_connect($settings, PGSQL_CONNECT_FORCE_NEW) ?: $this->failed(error_get_last()['message']);
-        if ($this->conn) {
-            $this->deadline = now() + $seconds;
-            $options['backend_pid'] = pg_get_pid($this->conn);
-            @pg_send_query_params($this->conn, $sql, [State::$id, $argument, self::json($options)]);
-        }
-    }
-
-    /** A signal makes it return early. */
-    public function endsWithin(int $seconds): bool
-    {
-        if ($this->isBusy()) {
-            [$read, $none] = [[pg_socket($this->conn)], null];
-            @stream_select($read, $none, $none, $seconds);
-        }
-        if ($this->isBusy() && now() > $this->deadline) {
-            $this->failed('the server does not answer');
-        }
-        return !$this->isBusy();
-    }
-
-    private function isBusy(): bool
-    {
-        return $this->conn && @pg_connection_busy($this->conn) && pg_connection_status($this->conn) === PGSQL_CONNECTION_OK;
-    }
-
-    public function result(): ?object
-    {
-        if (!$this->conn) {
-            return null;
-        }
-        for ($rows = null; $next = pg_get_result($this->conn); ) {
-            $rows = $next; // a second one means that the commit has failed
-        }
-        if (!$rows || pg_result_error($rows)) {
-            return $this->failed(pg_last_error($this->conn), $rows ? (string) pg_result_error_field($rows, PGSQL_DIAG_SQLSTATE) : '');
-        }
-        $result = json_decode(pg_fetch_row($rows)[0], flags: JSON_THROW_ON_ERROR);
-        [$this->refused, State::$trouble] = [false, ''];
-        State::$declared = State::$declared && !isset($result->declare);
-        foreach ($result->problems ?? [] as $problem) {
-            if (!in_array($text = "queue $problem->queue: $problem->error", self::$logged, true)) {
-                self::warn(self::$logged[] = $text);
-            }
-        }
-        return $result;
-    }
-
-    private function failed(string $error, string $sqlstate = ''): null
-    {
-        // A bad name, no such extension, a missing right.
-        $this->refused = (bool) preg_match('/^(22023|3F|42)/', $sqlstate);
-        if (State::$trouble !== $error) {
-            self::warn(State::$trouble = $error);
-        }
-        $this->disconnect();
-        return null;
-    }
-
-    /** Drops the line if the log is blocked, which must not hold up heartbeats. */
-    private static function warn(string $text): void
-    {
-        [$write, $none] = [[STDERR], null];
-        if (@stream_select($none, $write, $none, 0) !== 0) {
-            say($text);
-        }
-    }
-
-    private function disconnect(): void
-    {
-        if ($this->isBusy()) {
-            @socket_shutdown(socket_import_stream(pg_socket($this->conn))); // or PHP would wait for the statement to end
-        }
-        $this->conn = null;
-    }
-
-    /** In ASCII, which a database of any encoding accepts. */
-    private static function json(array $value): string
-    {
-        return json_encode($value, JSON_INVALID_UTF8_SUBSTITUTE);
-    }
-
-    private static function texts(array $names): string
-    {
-        return '{' . implode(',', array_map(fn (string $name) => '"' . addcslashes($name, '"\\') . '"', $names)) . '}';
-    }
-}
-
-/** A second connection that always waits, so that the server notices if the process dies. */
-class Waiter
-{
-    public bool $idle = false;
-    private bool $waiting = false;
-    private float $retryAt = 0;
-
-    public function __construct(private readonly Protocol $db, private readonly array $queues) {}
-
-    /** Gives the wait so long to end, and then begins the next. */
-    public function tend(int $seconds = 0): void
-    {
-        Health::turn();
-        if (!$this->waiting) {
-            sleep($seconds);
-        } elseif ($this->db->endsWithin($seconds)) {
-            $result = $this->db->result();
-            $this->idle = $this->idle && $result && !$result->ready;
-            [$this->waiting, $this->retryAt] = [false, $result ? 0 : now() + 1];
-        }
-        // Connecting blocks the handler, so in an outage only the other connection keeps trying.
-        if (!$this->waiting && now() >= $this->retryAt && ($this->idle || !State::$trouble)) {
-            $this->db->beginWait($this->idle ? $this->queues : []);
-            $this->waiting = true;
-        }
-    }
-}
-
-/** Heartbeats and outcomes. */
-class Leases
-{
-    public function __construct(private readonly Protocol $db, private readonly Waiter $waiter) {}
-
-    public function extend(object $job): ?object
-    {
-        return $this->report($job, ['outcome' => 'extend']);
-    }
-
-    /** Records an outcome, however long that takes. */
-    public function settle(object $job, array $outcome): void
-    {
-        while (!($answer = $this->report($job, $outcome)) || $answer->status === 'locked') {
-            usleep(500_000);
-            $this->waiter->tend();
-            if ($answer) {
-                $this->extend($job);
-            }
-        }
-        if (isset($answer->error)) {
-            say("$job->id: the server refused a part of the report: $answer->error");
-        }
-        if ($answer->status !== 'done' || isset($outcome['error'])) {
-            say("$job->id, attempt $job->attempt: " . ($outcome['error'] ?? $outcome['outcome']) . " ($answer->status)");
-        }
-    }
-
-    private function report(object $job, array $outcome): ?object
-    {
-        return $this->db->report([['id' => $job->id, 'lease' => $job->lease, ...$outcome]])?->answers[0];
-    }
-}
-
-/** Takes one job at a time, and runs it. */
-class Loop
-{
-    private readonly Protocol $db;
-    private readonly Waiter $waiter;
-    private readonly Leases $leases;
-    private readonly float $startedAt;
-    private float $declareAt = 0;
-    private bool $repeat = false;
-
-    // Of the running job.
-    private float $heartbeatAt, $leaseEnd, $timeLimitEnd;
-    private ?array $cause; // the outcome if the handler gives up
-
-    /** @param list<string> $queues */
-    public function __construct(private readonly array $queues)
-    {
-        $this->db = new Protocol();
-        $this->waiter = new Waiter(new Protocol(), $queues);
-        $this->leases = new Leases($this->db, $this->waiter);
-        $this->startedAt = now();
-    }
-
-    public function run(): void
-    {
-        while (!State::stopping()) {
-            $goesOn = $this->declare() && !$this->waiter->idle && $this->step();
-            if ($this->db->refused && !$this->repeat) { // a worker that has once worked keeps trying
-                exit(1);
-            }
-            $this->waiter->tend($goesOn ? 0 : 1);
-        }
-        State::$overdueAt = min(State::$overdueAt, now()); // no outcome is left to wait for
-        $this->db->report([], ['state' => 'stopped']);
-    }
-
-    /** Declares the worker if that is due; false if the call has failed. */
-    private function declare(): bool
-    {
-        if (State::$declared || now() < $this->declareAt) {
-            return true;
-        }
-        $result = $this->db->declare([
-            'name' => 'worker', 'host' => gethostname(), 'pid' => getmypid(), 'library' => 'php', 'version' => '1', 'slots' => 1,
-            'sources' => array_map(fn (string $queue) => ['queue' => $queue], $this->queues),
-        ], ['repeat' => $this->repeat, 'uptime' => (int) (now() - $this->startedAt)]);
-        State::$declared = isset($result->done);
-        $this->repeat = $this->repeat || State::$declared;
-        $this->declareAt = $result ? now() + 1 : 0;
-        return $result !== null;
-    }
-
-    /** Works on a job, or else has the waiter watch the queues; false if a call has failed. */
-    private function step(): bool
-    {
-        $result = $this->db->take($this->queues);
-        if ($job = $result->deliveries[0] ?? null) {
-            $this->waiter->tend();
-            $this->leases->settle($job, State::stopping() ? ['outcome' => 'requeue'] : $this->work($job));
-        } elseif ($result && !isset($result->more)) {
-            return $this->waiter->idle = $this->db->report([], ['wake' => true]) !== null;
-        }
-        return $result !== null;
-    }
-
-    /** Runs the handler, and returns the outcome. */
-    private function work(object $job): array
-    {
-        $job->idempotency_key ??= $job->id;
-        $job->time_limit_ms ??= DEFAULT_TIME_LIMIT_MS;
-        $this->heartbeatAt = now() + $job->heartbeat_ms / 1000;
-        $this->leaseEnd = now() + $job->lease_ms / 1000;
-        $this->timeLimitEnd = now() + $job->time_limit_ms / 1000;
-        $this->cause = null;
-        try {
-            handle($job, fn () => $this->heartbeat($job));
-            return ['outcome' => 'complete'];
-        } catch (Postponed $e) {
-            return ['outcome' => 'postpone', 'error' => $e->getMessage(), 'delay' => $e->seconds];
-        } catch (Throwable $e) {
-            return $this->cause ?? ['outcome' => $e instanceof Permanent ? 'fail' : 'retry',
-                'error' => $e::class . ': ' . $e->getMessage(), 'delay' => $e instanceof RetryAfter ? $e->seconds : null];
-        }
-    }
-
-    private function heartbeat(object $job): void
-    {
-        // Times come first, so that a handler gets to see what it has received during a heartbeat that hung.
-        $this->cause ??= match (true) {
-            now() >= $this->timeLimitEnd => ['outcome' => 'retry', 'error' => "the time limit of $job->time_limit_ms ms was exceeded"],
-            now() >= State::$overdueAt => ['outcome' => 'interrupt', 'error' => 'the worker had to stop'],
-            now() >= $this->leaseEnd => ['outcome' => 'interrupt', 'error' => 'the lease has expired'],
-            default => null,
-        };
-        if (!$this->cause && now() >= $this->heartbeatAt) {
-            $answer = $this->leases->extend($job);
-            $this->heartbeatAt = now() + min($job->heartbeat_ms / 1000, $answer?->status === 'locked' ? 0.5 : INF);
-            if ($answer?->status === 'held') {
-                $this->leaseEnd = now() + $answer->lease_ms / 1000;
-                $this->declare();
-            } elseif ($answer && $answer->status !== 'locked') {
-                $this->cause = ['outcome' => 'interrupt', 'error' => "the job is no longer this worker's"];
-            }
-        }
-        if ($this->cause) {
-            throw new Abandoned($this->cause['error']);
-        }
-        $this->waiter->tend();
     }
 }
 
@@ -470,13 +411,13 @@ if ($argc < 2 || !getenv('WORK_URL')) {
     say('usage: WORK_URL=http://... [STOP_TIMEOUT=25] [QUEEN_HEALTH=[HOST:]PORT] php worker.php QUEUE...');
     exit(1);
 }
+$loop = new Loop(array_slice($argv, 1));
 $stopTimeout = is_numeric(getenv('STOP_TIMEOUT')) ? (float) getenv('STOP_TIMEOUT') : 25;
 pcntl_async_signals(true);
 foreach ([SIGTERM, SIGINT] as $signal) {
-    pcntl_signal($signal, fn () => State::$overdueAt = min(State::$overdueAt, now() + $stopTimeout));
+    pcntl_signal($signal, fn () => $loop->stop($stopTimeout));
 }
 if (getenv('QUEEN_HEALTH')) {
     Health::serve(getenv('QUEEN_HEALTH'));
 }
-State::$id = bin2hex(random_bytes(16));
-(new Loop(array_slice($argv, 1)))->run();
+$loop->run();
