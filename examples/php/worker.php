@@ -115,9 +115,6 @@ class Connection
     /** Passes the worker's id as $1, and the options as $2. The statement may sleep for $timeout seconds. */
     public function send(string $sql, int $timeout, array $options, string|int ...$arguments): void
     {
-        if ($this->conn && ($this->isBusy() || pg_connection_status($this->conn) !== PGSQL_CONNECTION_OK)) {
-            $this->close(); // the last call, for whose result nobody has waited, hangs or has failed
-        }
         // The rest comes from PGHOST and so on. The statements have no names, so they work through poolers.
         $this->conn ??= @pg_connect('connect_timeout=10 client_encoding=UTF8 target_session_attrs=primary', PGSQL_CONNECT_FORCE_NEW)
             ?: throw new CallFailed(error_get_last()['message']);
@@ -143,6 +140,18 @@ class Connection
             throw new CallFailed(pg_last_error($this->conn), $rows ? (string) pg_result_error_field($rows, PGSQL_DIAG_SQLSTATE) : '');
         }
         return json_decode(pg_fetch_row($rows)[0], flags: JSON_THROW_ON_ERROR);
+    }
+
+    /** Drops the result of a call that nobody has waited for, or the connection if that call hangs or has failed. */
+    public function discard(): void
+    {
+        try {
+            if ($this->conn && !$this->receive(0)) {
+                $this->close();
+            }
+        } catch (CallFailed) {
+            $this->close();
+        }
     }
 
     public function close(): void
@@ -259,6 +268,7 @@ class Loop
     {
         if (($this->due || $this->pooled) && now() >= $this->wakeAt) {
             $this->wakeAt = now() + 5;
+            $this->waker->discard();
             try {
                 $this->waker->send('SELECT queen.worker_report($1, NULL, $2)', 0, ['wake' => true]);
             } catch (CallFailed) {
