@@ -160,7 +160,8 @@ def run() -> None:
     streams = [row for row in STREAMS if is_chosen("ROWS", row.name)]
     backlogs = [row for row in BACKLOGS if is_chosen("ROWS", row.name)]
     if not streams and not backlogs:
-        raise Failure(f"ROWS matches none of: {'; '.join(row.name for rows in (STREAMS, BACKLOGS) for row in rows)}")
+        names = [row.name for row in STREAMS] + [row.name for row in BACKLOGS]
+        raise Failure(f"ROWS matches none of: {'; '.join(names)}")
     bars: list[Bar] = []
     if streams:
         print_table(["jobs", "side", "server, µs a job", "speed against durable Redis", "commit to handler, ms"],

@@ -87,7 +87,7 @@ run_tests() {
 		run_pinned newest "${all[@]}"
 	else
 		say "ok node, newest # SKIP not available: micromamba"
-		borrow esbuild @opentelemetry drizzle-orm # unlike the other newest ORMs, these run on any Node
+		borrow esbuild @opentelemetry drizzle-orm knex sequelize cls-hooked # unlike the other newest ORMs, these run on any Node
 		run_files node "${all[@]}"
 	fi
 	[ -n "${TESTS:-}" ] || (cd "$TOP" && test/docs/examples.py --suite node) || failed=1
@@ -154,7 +154,7 @@ case $action in
 	lint)
 		check eslint node_modules/.bin/eslint --max-warnings 0 .
 		typed=(test/types.ts)
-		borrow drizzle-orm kysely typeorm
+		borrow drizzle-orm knex kysely sequelize typeorm
 		[ ! -e node_modules/prisma ] || typed+=(test/orm-types.mts) # see tools/need_npm.sh
 		check "wrong payloads do not compile" node_modules/.bin/tsc --noEmit --strict --skipLibCheck --module node16 --target es2022 "${typed[@]}"
 		check "the two package.json agree" compare_manifests
