@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, Generic, TypeVar
 from uuid import UUID
 
@@ -18,7 +19,7 @@ from ._encoding import Duration, to_name, type_in
 from ._own_commits import OwnCommits
 from ._progress import Reading, to_reading
 from ._steps import JobResult, Steps
-from ._threads import run_now
+from ._threads import LazyEvent, run_now
 from ._using import Transaction, Using
 from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNode, sqlstate, warn
 
@@ -33,8 +34,6 @@ class Delivery(Generic[T]):
     message: T
     headers: dict[str, Any]
     attempt: int
-    cancelled: threading.Event = field(repr=False)
-    """Set when the handler should stop. From then on, what it returns or raises does not count."""
     node: int | None = None
     """The number of its node, if the worker is that of a cluster."""
 
@@ -42,10 +41,16 @@ class Delivery(Generic[T]):
     _id: str = field(repr=False)
     _idempotency_key: str = field(repr=False)
     _token: str = field(repr=False)
+    _cancelled: LazyEvent = field(repr=False)
     _completing: Callable[[], AbstractContextManager[None]] = field(repr=False)
     _codec: Codec | None = field(default=None, repr=False)
     _commits: OwnCommits = field(default_factory=OwnCommits, repr=False)
     _is_settled: bool = field(default=False, init=False, repr=False)
+
+    @cached_property
+    def cancelled(self) -> threading.Event:
+        """Set when the handler should stop. From then on, what it returns or raises does not count."""
+        return self._cancelled.event()
 
     @property
     def id(self) -> UUID:
@@ -105,8 +110,12 @@ class Job(Delivery[T]):
     is_last_attempt: bool = False
     """If this attempt fails, the job becomes a dead letter."""
 
-    _steps: Steps = field(default_factory=Steps, repr=False)
+    _open_steps: Callable[[], Steps] = field(default=Steps, repr=False)
     _on_progress: Callable[[Reading], None] | None = field(default=None, repr=False)
+
+    @cached_property
+    def _steps(self) -> Steps:
+        return self._open_steps()
 
     @property
     def key(self) -> str | None:

@@ -81,7 +81,7 @@ async def settle_with(work: Callable[[Connection], Any], given: Any, using: Usin
             raise TypeError("a handler with a transaction must be an async def itself, if it returns an awaitable")
         if isinstance(error := (steps and steps.refusal) or result, BaseException):
             raise error
-        if any(it.cancelled.is_set() for it in deliveries):  # it may have returned early
+        if any(it._cancelled.is_set() for it in deliveries):  # it may have returned early
             raise Lost(f"the handler of queue {deliveries[0].queue!r} was told to stop")
         if not steps:
             for last in {it.partition: it for it in deliveries}.values():

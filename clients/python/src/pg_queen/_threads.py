@@ -14,6 +14,27 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 
+class LazyEvent:
+    """A threading.Event is slow to make, and few handlers ask for theirs."""
+
+    _is_set = False
+    _event: threading.Event | None = None
+
+    def is_set(self) -> bool:
+        return self._is_set or (self._event is not None and self._event.is_set())
+
+    def set(self) -> None:
+        self._is_set = True
+        if self._event is not None:
+            self._event.set()
+
+    def event(self) -> threading.Event:
+        event: threading.Event = self._event or vars(self).setdefault("_event", threading.Event())
+        if self._is_set:
+            event.set()
+        return event
+
+
 def start_thread(name: str, target: Callable[[], object]) -> threading.Thread:
     """Threads are daemons, so that a handler that ignores the stop timeout cannot keep the process alive."""
     thread = threading.Thread(target=target, name=f"pg-queen-{name}", daemon=True)

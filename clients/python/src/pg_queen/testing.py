@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import sys
-import threading
 import uuid
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import nullcontext
@@ -22,7 +21,7 @@ from ._deliveries import Job, Message
 from ._drivers import Connection, awaitable, blocking, execute, execute_async, nesting
 from ._encoding import Headers, to_name, with_type
 from ._steps import Test
-from ._threads import run_now
+from ._threads import LazyEvent, run_now
 from ._worker.handler_lease import HandlerLease
 from ._worker.handling import Resolve, awaited, handle
 from ._worker.leases import STEP_LOST, STOPPED, UNSTARTED, WAITING
@@ -303,7 +302,7 @@ def _made_up(queue: str, attempt: int, headers: Headers | None) -> dict[str, Any
         "queue": queue,
         "headers": dict(headers or {}),
         "attempt": attempt,
-        "cancelled": threading.Event(),
+        "_cancelled": LazyEvent(),
         "_id": made_up_id,
         "_idempotency_key": made_up_id,
         "_token": "",

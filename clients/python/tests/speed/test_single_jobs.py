@@ -1,5 +1,7 @@
-"""Waits that report and take, and prepared statements."""
+"""Waits that report and take, prepared statements, and threads for instant handlers."""
 
+import math
+import threading
 from contextlib import closing
 
 import psycopg
@@ -131,3 +133,13 @@ def test_a_prepared_statement_runs_once_after(table, trouble):
             conn.run(trouble.format(table))
         assert [conn.run(insert, [n]) for n in "456"] == ["4", "5", "6"]
         assert conn.run(f"SELECT count(*) FROM {table}") == "6"
+
+
+def test_handlers_that_block_after_instant_ones_still_run_side_by_side(db, q, jobs, drain, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.runner._INSTANT", math.inf)
+    monkeypatch.setattr("pg_queen._worker.runner._STREAK", 5)
+    all_running, arrivals = threading.Barrier(5), []
+    jobs.work(q.name)(lambda job: arrivals.append(all_running.wait(PATIENCE)) if job.message else None)
+    pg_queen.enqueue_many(db, q.name, [False] * 50 + [True] * 5)
+    drain(concurrency=5)
+    assert sorted(arrivals) == list(range(5))

@@ -6,7 +6,6 @@ These calls run apart from the handler's transactions, so that no rollback can u
 from __future__ import annotations
 
 import asyncio
-import threading
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
@@ -17,6 +16,7 @@ from .._codec import Codec
 from .._encoding import Duration, interval, to_json
 from .._json import from_json
 from .._own_commits import Fragment, OwnCommits
+from .._threads import LazyEvent
 from ..errors import Error, Lost, sqlstate
 from .branches import PAUSE
 
@@ -62,7 +62,7 @@ class Store:
     queue: str = ""
     node: int | None = None
     codec: Codec | None = None
-    cancelled: threading.Event | None = None
+    cancelled: LazyEvent | None = None
     commits: OwnCommits = field(default_factory=OwnCommits)
     has_steps: bool = False
     is_needed: bool = False

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import repeat
@@ -13,6 +12,7 @@ from typing import Any, NamedTuple
 from .._app import Handler
 from .._own_commits import OwnCommits
 from .._steps import RunStep, Steps, Test
+from .._threads import LazyEvent
 from .leases import Lease, Outcome
 from .protocol import Answer, Report, Taken
 
@@ -41,7 +41,9 @@ def _contents(taken: Taken) -> list[Content]:
 class HandlerLease(Lease):
     run_step: RunStep | None = None
     test: Test | None = None
+    is_stopping: Callable[[], bool]
     steps: Steps | None = None
+    """Most jobs have none, so open_steps makes them on demand."""
 
     done = 0
     """How many messages of a log are done. The outcome is that of the next one."""
@@ -70,7 +72,7 @@ class HandlerLease(Lease):
         self.subject: object = taken.get("id") or (handler, taken["partition"])
         """Equal for leases that must not run beside each other."""
         self.commits = OwnCommits(taken.get("server_run"))
-        self.cancelled = threading.Event()
+        self.cancelled = LazyEvent()
 
     @property
     def offset(self) -> int:
@@ -81,6 +83,16 @@ class HandlerLease(Lease):
         """If so, it is no surprise that the lease is gone. A later heartbeat that succeeds proves a rollback."""
         is_suspended = self.steps and (self.steps.waits_in_progress or self.steps.end)
         return self.ended_at > self.extended_at or bool(is_suspended)
+
+    def open_steps(self) -> Steps:
+        handler, taken = self.handler, self.taken
+        new = Steps(
+            self.run_step, taken["id"], taken["lease"], handler.queue, self.node, handler.codec, self.cancelled,
+            self.commits, "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None,
+        )
+        new.test, new.is_stopping = self.test, self.is_stopping
+        steps: Steps = vars(self).setdefault("steps", new)  # two threads of a handler may come here at once
+        return steps
 
     @contextmanager
     def touching(self) -> Iterator[None]:

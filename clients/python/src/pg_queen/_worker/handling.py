@@ -118,22 +118,20 @@ def _count_anew(lease: HandlerLease, job: Job[Any]) -> None:
 def _job(lease: HandlerLease, is_stopping: Callable[[], bool]) -> Job[Any]:
     """Each job comes here, and ** would double the cost of a constructor."""
     handler, taken, [content] = lease.handler, lease.taken, lease.contents
-    codec, token = handler.codec, taken["lease"]
     message, headers = _message(handler, content), from_json(content.headers) if content.headers else {}
     headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
-    steps = lease.steps = Steps(
-        lease.run_step, content.id, token, handler.queue, lease.node, codec, lease.cancelled, lease.commits,
-        "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None,
-    )
-    steps.test, steps.is_stopping = lease.test, is_stopping
+    lease.is_stopping = is_stopping
     job: Job[Any] = Job(
-        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], cancelled=lease.cancelled,
-        node=lease.node, _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=token,
-        _completing=lease.ending, _codec=codec, _commits=lease.commits, priority=taken["priority"],
-        is_last_attempt="is_last" in taken, _steps=steps, _on_progress=None if lease.test else lease.set_progress,
+        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], node=lease.node,
+        _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=taken["lease"],
+        _cancelled=lease.cancelled, _completing=lease.ending, _codec=handler.codec, _commits=lease.commits,
+        priority=taken["priority"], is_last_attempt="is_last" in taken, _open_steps=lease.open_steps,
+        _on_progress=None if lease.test else lease.set_progress,
     )
     if job.attempt > 1:
-        steps.on_reset = partial(_count_anew, lease, job)
+        job._steps.on_reset = partial(_count_anew, lease, job)
+    elif "has_steps" in taken:  # it may skip the wait that has woken it
+        lease.open_steps()
     return job
 
 
@@ -141,7 +139,7 @@ def _log_message(lease: HandlerLease, index: int) -> Message[Any]:
     handler, taken, content = lease.handler, lease.taken, lease.contents[index]
     message, headers = _message(handler, content), from_json(content.headers) if content.headers else {}
     return Message(
-        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], cancelled=lease.cancelled,
+        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], _cancelled=lease.cancelled,
         node=lease.node, _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=taken["lease"],
         _completing=lease.ending if index == len(lease.contents) - 1 else lease.touching, _codec=handler.codec,
         _commits=lease.commits, group=taken["group"], partition=taken["partition"], offset=taken["offset"] + index,
@@ -167,7 +165,7 @@ async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -
                 _wrap(wrappers, handler, deliveries)
             value = handler.function(deliveries[0] if handler.batch_size is None else list(deliveries))
             if value is not None and inspect.isawaitable(value):
-                value = await resolve(supervise(value, [lease.steps for lease in task.leases if lease.steps]))
+                value = await resolve(supervise(value, [it._steps for it in deliveries if isinstance(it, Job)]))
             result = value
             # Until a generator or a map is read, its work is not done.
             if handler.batch_size is not None and isinstance(result, (tuple, Generator, map)):
@@ -294,13 +292,12 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
     for index, lease in enumerate(leases):
         value = results[index]
         steps, raised = lease.steps, error or (value if isinstance(value, BaseException) else None)
-        assert steps
-        if steps.end:
+        if steps and steps.end:
             lease.outcome = _ENDS[steps.end]
         elif lease.cancelled.is_set():
             lease.outcome = task.cut_short(lease, _stack(error))
-        elif (verdict := steps.verdict(raised)) is None:
-            if steps.has_steps and not steps.is_in_batch:
+        elif (verdict := steps.verdict(raised) if steps else raised) is None:
+            if steps and steps.has_steps and not steps.is_in_batch:
                 await _warn_of_skipped_wait(lease, steps, resolve is awaited)
             lease.outcome = _success(lease, value)
         elif failure and verdict is error:

@@ -27,6 +27,10 @@ T = TypeVar("T")
 
 _THREADS_END_WITHIN = 1.0
 
+# A handler that takes less is over before another thread has woken up. After so many in a row, none is woken.
+_INSTANT = 0.00025
+_STREAK = 50
+
 _task_of_thread: contextvars.ContextVar[Task | None] = contextvars.ContextVar("pg_queen_task", default=None)
 
 
@@ -80,6 +84,7 @@ class Runner:
         loop: asyncio.AbstractEventLoop | None,
         on_finish: Callable[[Task], None],
         is_stopping: Callable[[], bool],
+        on_streak: Callable[[], None],
     ) -> None:
         self.loop_users: frozenset[Handler] = frozenset()
         """The handlers that have used the event loop, which includes async ones that look plain."""
@@ -91,10 +96,12 @@ class Runner:
         self._loop_thread: threading.Thread | None = None
         self._on_finish = on_finish
         self._is_stopping = is_stopping
+        self._on_streak = on_streak
         self._context = _inherited_context()
         self._queued: deque[Task] = deque()
         self._calls: SimpleQueue[bool] = SimpleQueue()  # each wakes an idle thread; false ends it
-        self._is_calling = False
+        self._is_calling = self._is_watched = False
+        self._streak = self._seen_streak = 0
         self._threads: list[threading.Thread] = []
         self._coroutines: set[asyncio.Task[None]] = set()  # the loop itself keeps only weak references
         self._unstarted: dict[Task, bool] = {}  # the thread that pops a task decides whether it runs
@@ -118,6 +125,13 @@ class Runner:
     @property
     def has_unstarted(self) -> bool:
         return bool(self._queued or self._unstarted)
+
+    def watch_streak(self) -> bool:
+        """Lets one thread run instant handlers in a row. If it says so, call it again soon, in case one blocks."""
+        self._is_watched = _STREAK <= self._streak != self._seen_streak and not self._queued
+        self._seen_streak = self._streak
+        self._call_thread()
+        return self._is_watched
 
     def ping(self) -> None:
         if self._loop and self.loop_users and self.pinged_at == math.inf:
@@ -169,15 +183,19 @@ class Runner:
             task = self._queued.popleft()
         except IndexError:
             return False
-        self._call_thread()
-        task.thread = threading.get_ident()
+        if not (self._is_watched and self._streak):
+            self._call_thread()
+        task.thread, began_at = threading.get_ident(), monotonic()
         context = self._context.copy()
         context.run(_task_of_thread.set, task)
         try:
             context.run(run_now, self._handle(task, self._resolve_on_loop))
         except BaseException:
             log.exception("could not handle %s", task.leases[0])
+        self._streak = self._streak + 1 if monotonic() - began_at < _INSTANT else 0
         self._on_finish(task)
+        if not self._is_watched and self._streak and self._streak % _STREAK == 0 and len(self._threads) > 1:
+            self._on_streak()
         return True
 
     async def _resolve_on_loop(self, awaitable: Awaitable[Any]) -> Any:

@@ -75,5 +75,7 @@ class SourceSet:
         return [source.limit(room_for(source.handler)) for source in self._limited]
 
     def note_take(self, deliveries: list[Taken], slots: int) -> None:
+        if not self._limited:  # then there is no log
+            return
         for source, count in Counter(self.of(it) for it in deliveries if "group" in it).items():
             source.depth = min(min(slots, source.handler.concurrency or slots) // count, 10) or 1

@@ -13,6 +13,7 @@ import psycopg
 from .._app import Conninfo
 from .._calls import Call
 from .._retries import backoff
+from .._threads import LazyEvent
 from ..errors import CannotConnect, translate
 from .connection import Connection, NoAnswer
 
@@ -39,7 +40,7 @@ class StepPool:
         self._lock = threading.Lock()
         self._idle: list[Connection] = []
 
-    async def run(self, cancelled: threading.Event, call: Call[Any], is_async: bool) -> Any:
+    async def run(self, cancelled: LazyEvent, call: Call[Any], is_async: bool) -> Any:
         """Outlasts an outage for as long as the lease does, or a step's work would be done again."""
         if self._proxy and call.route[0] == "flow":  # it creates the children's queues on all nodes
             return await self._proxy.run(cancelled, call.on_proxy(), is_async)
@@ -55,7 +56,7 @@ class StepPool:
             if is_async:
                 await asyncio.sleep(backoff(failures, 1))
             else:
-                cancelled.wait(backoff(failures, 1))
+                cancelled.event().wait(backoff(failures, 1))
 
     def disconnect(self) -> None:
         with self._lock:

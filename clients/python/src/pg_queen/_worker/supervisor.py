@@ -45,6 +45,9 @@ _STUCK = "the event loop of the async handlers is blocked"
 # Between two looks at a blocked event loop, or at a worker that is stopping.
 _LOOK_INTERVAL = 0.1
 
+# How long a handler that blocks, after a streak of instant ones, can hold up the tasks behind it.
+_STREAK_INTERVAL = 0.02
+
 
 class Supervisor:
     """run belongs to one thread. Any thread, and a signal's handler, may call quiet and stop."""
@@ -74,7 +77,7 @@ class Supervisor:
         self._nodes = Nodes(self, conninfo, self._launch) if cluster else None
         self.loops = [] if cluster else [ServerLoop(self, conninfo)]
         self._threads: list[threading.Thread] = []
-        self._runner = Runner(event_loop, self.slots.finish, lambda: self.takes_no_more)
+        self._runner = Runner(event_loop, self.slots.finish, lambda: self.takes_no_more, self.wake)
         self._stop_timeout = stop_timeout
         self._on_started = on_started
         self._is_announced = self._is_quiet = self._is_winding_down = False
@@ -213,6 +216,8 @@ class Supervisor:
                     count = len(self.slots.overdue)
                     self.fail(Error(f"{count} handlers are still running after they were told to stop"))
             self._runner.ping()
+        if self._runner.watch_streak():
+            self._is_due(monotonic() + _STREAK_INTERVAL)
         self._watch_event_loop()
         return not (self.is_stopping and self._wind_down())
 
