@@ -176,13 +176,20 @@ leave_session(bool has_broken)
 		wake_keeper();
 }
 
-/* A goodbye, a shutdown and pg_terminate_backend say nothing about the worker. */
+/*
+ * A shutdown and pg_terminate_backend say nothing about the worker. Nor does a goodbye, except on the connection of a
+ * loop, which stays open until the worker has stopped: a pooler that passes for direct says it for a dead client.
+ */
 void
 at_session_end(int, Datum)
 {
-	leave_session((ClientConnectionLost || pgStatSessionEndCause == DISCONNECT_CLIENT_EOF) &&
-				  pgStatSessionEndCause != DISCONNECT_KILLED &&
-				  (roster_caller.is_direct || roster_caller.statement == GetCurrentStatementStartTimestamp()));
+	const bool is_lost = (ClientConnectionLost || pgStatSessionEndCause == DISCONNECT_CLIENT_EOF) &&
+						 pgStatSessionEndCause != DISCONNECT_KILLED;
+
+	if (roster_caller.is_direct)
+		leave_session(is_lost || (roster_caller.is_paced && pgStatSessionEndCause == DISCONNECT_NORMAL));
+	else
+		leave_session(is_lost && roster_caller.statement == GetCurrentStatementStartTimestamp());
 }
 
 /* A pooler has a pool for each database and user, and one pool may be exhausted or paused while others work. */
@@ -396,7 +403,7 @@ roster_enter(const WorkerNews *news, bool *is_new)
 	roster_caller.statement = GetCurrentStatementStartTimestamp();
 	/* a pooler makes up the process id that it announces */
 	roster_caller.is_direct |= news->backend_pid == MyProcPid;
-	roster_caller.is_paced |= news->is_paced || news->is_mere_wake;
+	roster_caller.is_paced |= news->is_paced;
 	*is_new = false;
 	if (roster == nullptr)
 		return {.key = roster_caller.key, .stage = news->stage};
@@ -495,8 +502,8 @@ roster_wait_end()
 void
 roster_note_reset()
 {
-	if (roster != nullptr && roster_caller.is_direct && roster_caller.is_paced && my_session()->key != 0)
-		leave_session(true);
+	if (roster != nullptr && roster_caller.is_direct && my_session()->key != 0)
+		leave_session(roster_caller.is_paced);
 }
 
 void

@@ -180,6 +180,11 @@ is(judged($reset), '66', 'a driver may reset a session');
 $kept->query_safe(qq{CALL queen.worker_wait('$reset->{id}', '{}', timeout => '0', options => '{"take": 1, "seen": 0}'); DISCARD ALL});
 ok(wait_until(sub { hours($reset) eq '11' }, 'the cut'), 'but not that of a loop: so a pooler that passes for direct shows a death');
 $kept->quit;
+$reset = holder();
+$kept = session($reset, 'pg_backend_pid()');
+$kept->query_safe(qq{CALL queen.worker_wait('$reset->{id}', '{}', timeout => '0', options => '{"take": 1, "seen": 0}')});
+$kept->quit;
+ok(wait_until(sub { hours($reset) eq '11' }, 'the cut'), 'or by closing its session');
 
 @pair = map { holder() } 1, 2;
 break_off(map { session($_, 'pg_backend_pid()', 'tcp') } @pair);

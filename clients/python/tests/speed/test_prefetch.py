@@ -46,7 +46,7 @@ def test_starts_after_a_heartbeat_are_confirmed_in_batches(db, q, start, started
     statements.clear()
     go_on.set()
     until(lambda: not q.messages())
-    assert started == list(range(300)) and len(statements) < 30
+    assert started == list(range(300)) and sum('"start":"now"' in it for it in statements) < 30
     assert sum(it.count('"start":"now"') for it in statements) == 299
 
 
