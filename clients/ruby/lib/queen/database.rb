@@ -39,7 +39,7 @@ module Queen
         pool.with_connection { |connection| connection.transaction(requires_new: true, &block) }
       end
 
-      # Returns a SetupError for an error of the server that only an operator can mend, and otherwise nil.
+      # Returns a SetupError for an error of the server that only an operator can fix, and otherwise nil.
       def explain(error)
         sqlstate(error)&.then { |state| advise(state, error.result.error_field(PG::PG_DIAG_MESSAGE_PRIMARY)) }
       end

@@ -65,7 +65,7 @@ module Queen
         @declaration.settled? && @sources.discover(@session).empty? && @declaration.served.equal?(@sources.list)
       end
 
-      # Returns the seconds until the next try. The block gets an error that only an operator can mend.
+      # Returns the seconds until the next try. The block gets an error that only an operator can fix.
       def failed(error, holding:)
         return @backoff.failed(error.message) if error.is_a?(Extension::Outdated)
 
