@@ -300,7 +300,7 @@ CREATE TABLE queen.messages (
 	delivered_at    timestamptz,            -- last; null if that delivery was postponed
 	receipt         uuid,                   -- of the last delivery, null when that was rejected
 	priority        smallint    NOT NULL,
-	shard           smallint    NOT NULL,   -- drawn once a transaction and queue
+	shard           smallint    NOT NULL,   -- where changes by SQL are counted
 	delivery_attempts smallint  NOT NULL,
 	state           text        NOT NULL COLLATE "C",
 	message         jsonb,
@@ -390,11 +390,9 @@ CREATE TABLE queen.queue_priority_state_shard (
 	shard           bigint      NOT NULL,   -- that of the transaction that changes them
 	era             bigint      NOT NULL,
 	changes         bigint      NOT NULL,
-	ready_count     bigint      NOT NULL,
+	ready_count     bigint      NOT NULL,   -- a message may be added in one shard and removed in another, so only sums are never negative
 	in_flight_count bigint      NOT NULL,
-	PRIMARY KEY (log_id, priority, shard, era),
-	-- Guards writes by SQL; the C++ code checks for itself. A message may be added in one shard and taken in another, so only the sum of ready_count must not be negative.
-	CONSTRAINT queue_priority_state_shard_count_check CHECK (in_flight_count >= 0)
+	PRIMARY KEY (log_id, priority, shard, era)
 );
 -- Within an era 99.9 % of updates are HOT; at fillfactor 100, 85 % are, in 1.4 times the space.
 ALTER TABLE queen.queue_priority_state_shard SET (

@@ -29,6 +29,7 @@ constexpr int max_sweeps = 9;
 struct BusyLog
 {
 	int64 log_id;
+	int64 in_flight;
 };
 
 void
@@ -43,15 +44,15 @@ add_jobs(LocalArray<WorkerLease> *leases, Snapshot snapshot)
 	shard_rows_each(
 		snapshot,
 		[](const ShardCounts *counts, void *busy) {
-			if (counts->in_flight > 0)
-				(void) ((LocalHash<BusyLog> *) busy)->enter(counts->log_id);
+			if (counts->in_flight != 0)
+				((LocalHash<BusyLog> *) busy)->enter(counts->log_id)->in_flight += counts->in_flight;
 		},
 		&logs);
 	in_flight_scan_open(&scan, table, in_flight_leased, snapshot);
 	logs.each([&](const BusyLog *log) {
 		MessageRow row;
 
-		for (int16 priority = priority_low; priority <= priority_high; priority++)
+		for (int16 priority = priority_low; priority <= priority_high && log->in_flight != 0; priority++)
 			for (message_scan_start(&scan, MarkedIndex::in_flight, log->log_id, priority, now); index_scan_next(&scan);)
 				if (message_row_read(scan.slot, &row); row.tag.worker != 0)
 					leases->append({row.tag, *DatumGetUUIDP(row.values[message_col_receipt]), row.log_id,

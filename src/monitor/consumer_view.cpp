@@ -70,7 +70,7 @@ struct LogLease
 struct BusyLog
 {
 	int64 log_id;
-	bool priorities[priority_count];
+	int64 in_flight[priority_count];
 };
 
 struct ConsumerPass
@@ -121,8 +121,8 @@ group_of(ConsumerPass *pass, int64 group_id)
 void
 add_held_shard(const ShardCounts *counts, void *pass)
 {
-	if (counts->in_flight > 0 && counts->priority >= priority_low && counts->priority <= priority_high)
-		((ConsumerPass *) pass)->logs.enter(counts->log_id)->priorities[counts->priority - priority_low] = true;
+	if (counts->in_flight != 0 && counts->priority >= priority_low && counts->priority <= priority_high)
+		((ConsumerPass *) pass)->logs.enter(counts->log_id)->in_flight[counts->priority - priority_low] += counts->in_flight;
 }
 
 void
@@ -150,8 +150,7 @@ count_jobs(ConsumerPass *pass)
 	if (pass->only == nullptr)
 		shard_rows_each(pass->snapshot, add_held_shard, pass);
 	else if (pass->only->kind == QueueKind::work)
-		for (bool &is_busy : pass->logs.enter(pass->only->log_id)->priorities)
-			is_busy = true;
+		std::ranges::fill(pass->logs.enter(pass->only->log_id)->in_flight, 1);
 	message_table_open(&messages, AccessShareLock);
 	in_flight_scan_open(&scan, messages.table, in_flight_leased, pass->snapshot);
 	pass->logs.each([&](const BusyLog *log) {
@@ -164,7 +163,7 @@ count_jobs(ConsumerPass *pass)
 
 		for (int16 priority = priority_low; priority <= priority_high; priority++)
 		{
-			if (!log->priorities[priority - priority_low])
+			if (log->in_flight[priority - priority_low] == 0)
 				continue;
 			message_scan_start(&scan, MarkedIndex::in_flight, log->log_id, priority, pass->now + 1);
 			while (index_scan_next(&scan))

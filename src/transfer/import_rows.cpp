@@ -355,7 +355,7 @@ import_job(Import *in, Line *line)
 	const core::Uuid id = take_id(in, line, message_col_id);
 
 	claim_id(in, id);
-	line->set(message_col_shard, Int16GetDatum(target->shard));
+	line->set(message_col_shard, Int16GetDatum(0));
 	line->nulls[message_col_log_id] = line->nulls[message_col_order] = false;
 	std::copy_n(line->values, message_cols, row.values);
 	std::copy_n(line->nulls, message_cols, row.nulls);

@@ -313,9 +313,6 @@ SELECT attempts(
 	$$SELECT queen.rollup_rebuild('rollup none')$$,
 	$$SELECT queen.rollup_rebuild('')$$,
 	$$SELECT queen_internal.counted()$$);
-\set VERBOSITY sqlstate
-UPDATE queen.queue_priority_state_shard SET in_flight_count = -1;
-\set VERBOSITY default
 SELECT queen.create_queue('rollup log');
 SELECT attempt($$SELECT queen.rollup_rebuild('rollup log')$$);
 CREATE TABLE other (LIKE queen.messages);

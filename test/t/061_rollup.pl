@@ -100,6 +100,21 @@ cmp_ok($sql->(q{SELECT sum(ready_count) FROM queen.queue_priority_state_shard JO
 $open->query('COMMIT');
 is($sql->($drift), '0', 'and are counted, with it');
 
+# ---- jobs that one session has taken are completed by others, whose commits do not wait for each other ----
+
+$sql->(q{SELECT queen.enqueue_batch('apart', '[1, 2, 3]')});
+my @completions = split /\n/, $sql->(q{SELECT format('SELECT queen.complete(%L, %L)', message_id, receipt) FROM queen.dequeue('apart', 3, '1 h')});
+my ($gate, $slow, @others) = map { background($node) } 1 .. 4;
+$gate->query_safe('BEGIN; SELECT queen_test_close_gate()');
+$slow->query_until(qr/committing/, "BEGIN; $completions[0]; NOTIFY gate;\n\\echo committing\nCOMMIT;\n");
+wait_for_sql($node, q{SELECT count(*) = 1 FROM pg_locks WHERE NOT granted}, 'the first commit to hold its count');
+# each wait doubles the spread, and one of two sessions then has another shard than the first
+$others[$_ % 2]->query("SET queen.flush_timeout = 1; " . $completions[ 1 + $_ % 2 ]) for 0 .. 7;
+cmp_ok($sql->(q{SELECT count(*) FROM queen.list_jobs('apart', 'running')}), '<', 3, 'a completion commits while another of the same take is committing');
+$gate->query_safe('COMMIT');
+$_->quit for $gate, $slow, @others;
+is($sql->($drift), '0', 'the sums are right');
+
 # ---- drift: a commit fails on it, and the keeper repairs it ----
 
 $sql->(q{SELECT queen.create_queue('drift', 'work'); SELECT queen.enqueue_batch('drift', '[1, 2, 3]')});
@@ -177,7 +192,7 @@ is($sql->($drift), '2', 'the others are as they were');
 $_->query('ROLLBACK'), $wait_mended->(1, 'what was held to be mended') foreach $mender, $dropper;
 $_->quit foreach $mender, $dropper;
 is($sql->($drift), '0', 'they are mended when nobody holds them any more');
-ok(!$node->log_contains(qr/another session is repairing|could not lock/), 'and no task has failed on it');
+ok(!$node->log_contains(qr/another session is repairing|could not lock (?!the counts of queue "apart")/), 'and no task has failed on it');
 
 # ---- reports are dropped with their keeper ----
 

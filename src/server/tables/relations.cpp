@@ -63,7 +63,7 @@ constexpr struct
 	{"message_orders"},
 };
 
-/* the install script's constraints, other than primary keys */
+/* The install script's constraints, other than primary keys. The last exists only until the update from 1.4. */
 constexpr const char *const own_constraints[] = {
 	"queues_tenant_name_key",		  "queues_log_id_key",
 	"log_partitions_log_id_name_key", "log_groups_queue_id_name_key",

@@ -30,11 +30,10 @@ namespace
 struct DriftKey
 {
 	int64 log_id;
-	int32 priority;
-	int32 shard;
+	int64 priority;
 };
 
-/* A shard's messages less its counts. */
+/* A priority's messages less its counts. Only sums have a meaning, so the first shard gets the correction. */
 struct Drift
 {
 	DriftKey key;
@@ -53,11 +52,11 @@ add(Recount *recount, const ShardCounts &counts, int sign)
 {
 	if (recount->log_id != all_logs && recount->log_id != counts.log_id)
 		return;
-	/* only the sum of the ready counts has a meaning, so it is repaired in the first shard */
-	if (counts.ready != 0)
-		recount->drifts.enter({counts.log_id, counts.priority, 0})->ready += sign * counts.ready;
-	if (counts.in_flight != 0)
-		recount->drifts.enter({counts.log_id, counts.priority, counts.shard})->in_flight += sign * counts.in_flight;
+
+	Drift *drift = recount->drifts.enter({counts.log_id, counts.priority});
+
+	drift->ready += sign * counts.ready;
+	drift->in_flight += sign * counts.in_flight;
 }
 
 /* Add the log's messages that a newly opened scan finds, and close it. */
@@ -109,7 +108,7 @@ measure(int64 log_id)
 		const DriftKey &key = drift->key;
 
 		if (drift->ready != 0 || drift->in_flight != 0)
-			wrong.append({key.log_id, (int16) key.priority, (int16) key.shard, drift->ready, drift->in_flight});
+			wrong.append({key.log_id, (int16) key.priority, 0, drift->ready, drift->in_flight});
 	});
 	recount.drifts.destroy();
 	std::sort(wrong.begin(), wrong.end(),

@@ -79,17 +79,20 @@ make_room(SubTransactionId sub)
 	kept_array_reserve(&notes, Max(notes.room / 4, (uint32) 1));
 }
 
-/* What the notes after this one add to the ready count of the same queue and priority. */
-int64
-ready_in_later_shards(const RollupNote *note, uint32 count)
+/* What the notes after this one add to the counts of the same queue and priority. */
+ShardCounts
+in_later_shards(const RollupNote *note, uint32 count)
 {
-	int64 ready = 0;
+	ShardCounts later = {};
 
 	for (uint32 i = 1; i < count && note[i].install_id == note->install_id &&
 					   note[i].change.log_id == note->change.log_id && note[i].change.priority == note->change.priority;
 		 i++)
-		ready += note[i].change.ready;
-	return ready;
+	{
+		later.ready += note[i].change.ready;
+		later.in_flight += note[i].change.in_flight;
+	}
+	return later;
 }
 
 void
@@ -110,7 +113,7 @@ write_notes()
 			shard_writer_open(&writer, install_id);
 		for (; count > 0 && note->install_id == install_id; note++, count--)
 			if (!dropped)
-				shard_writer_apply(&writer, &note->change, ready_in_later_shards(note, count));
+				shard_writer_apply(&writer, &note->change, in_later_shards(note, count));
 		if (!dropped)
 			shard_writer_close(&writer);
 	}

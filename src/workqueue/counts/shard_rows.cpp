@@ -44,28 +44,37 @@ describe_log(int64 log_id)
 											 : psprintf("log %lld", (long long) log_id);
 }
 
+/* One of the two counts of a row. */
+struct Count
+{
+	const char *name;
+	int64 ShardCounts::*field;
+	ShardColumn column;
+	int64 credit_share; /* few jobs are in flight, so a fraction of those would be no credit at all */
+};
+
+constexpr Count both_counts[] = {{"ready", &ShardCounts::ready, shard_col_ready, 2 * max_shards},
+								 {"in-flight", &ShardCounts::in_flight, shard_col_in_flight, 1}};
+
 /* The transaction removes more messages than are counted. */
 [[noreturn]] void
-raise_drifted(Oid install_id, const ShardCounts *change, bool is_ready, int64 counted, int64 taken)
+raise_drifted(Oid install_id, const ShardCounts *change, const Count &count, int64 counted)
 {
 	repair_request_add(install_id, change->log_id, DriftFinder::commit);
 	failed_delivery_excuse();
 	ereport(ERROR,
 			(errcode(errcode_counts_drifted),
-			 errmsg("the count of %s messages of %s would fall below zero", is_ready ? "ready" : "in-flight",
-					describe_log(change->log_id)),
-			 is_ready ? errdetail("The count for priority %d is %lld, and the transaction removes %lld.",
-								  change->priority, (long long) counted, (long long) taken)
-					  : errdetail("The count in shard %d of priority %d is %lld, and the transaction removes %lld.",
-								  change->shard, change->priority, (long long) counted, (long long) taken),
+			 errmsg("the count of %s messages of %s would fall below zero", count.name, describe_log(change->log_id)),
+			 errdetail("The count for priority %d is %lld, and the transaction removes %lld.", change->priority,
+					   (long long) counted, (long long) -(change->*count.field)),
 			 errhint("A background worker repairs the counts. If none is running, call queen.rollup_rebuild(). "
 					 "Then try again.")));
 	pg_unreachable();
 }
 
-/* The sum of a priority's ready counts: the newest row of each shard, in the latest snapshot. */
+/* The sum of one of a priority's counts: the newest row of each shard, in the latest snapshot. */
 int64
-sum_ready(const EraHandle *rows, int64 log_id, int16 priority)
+sum_shards(const EraHandle *rows, int64 log_id, int16 priority, ShardColumn column)
 {
 	int64 shard = max_shards;
 	int64 sum = 0;
@@ -74,7 +83,7 @@ sum_ready(const EraHandle *rows, int64 log_id, int16 priority)
 	index_scan_open(&scan, rows->state, rows->state_index);
 	while (shard > 0 && index_scan_first(&scan, {log_id, priority, {key_below, shard}}, BackwardScanDirection))
 	{
-		sum += slot_int8(scan.slot, shard_col_ready);
+		sum += slot_int8(scan.slot, column);
 		shard = slot_int8(scan.slot, shard_col_shard);
 	}
 	index_scan_close(&scan);
@@ -83,7 +92,7 @@ sum_ready(const EraHandle *rows, int64 log_id, int16 priority)
 
 /*
  * How many messages of a priority this process may remove, within a second, before it checks the sum again. It is a
- * fraction of the last sum, because other processes remove messages too: the fewer are left, the more checks.
+ * share of the last sum, because other processes remove messages too: the fewer are left, the more checks.
  */
 struct Credit
 {
@@ -91,34 +100,36 @@ struct Credit
 	TimestampTz until;
 };
 
-constexpr int64 credit_share = 2 * max_shards;
-constinit LocalCache<Credit, 16> credits = {};
+constinit LocalCache<Credit, 32> credits = {};
 
 /*
- * A ready message is subtracted in the consumer's shard, so that a transaction locks only one row. One shard's count
- * may therefore be negative, but the sum may not. It is checked only if this shard's count goes below zero. `ready` is
- * that count before the change; its row is locked or does not exist.
+ * A message is subtracted in the shard of the process that removes it, so that a transaction locks only one row. One
+ * shard's count may therefore be negative, but the sum may not. It is checked only if this shard's count goes below
+ * zero. `stored` is that count before the change; its row is locked or does not exist.
  */
 void
-check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, int64 ready_later)
+check_count(const ShardWriter *writer, const Count &count, const ShardCounts *change, int64 stored, int64 later)
 {
-	if (change->ready >= 0 || ready + change->ready >= 0)
+	const int64 removed = -(change->*count.field);
+
+	if (removed <= 0 || stored >= removed)
 		return;
 
-	Credit *credit = &credits.enter(change->log_id * 4 + change->priority, writer->install_id);
+	Credit *credit = &credits.enter((change->log_id * 4 + change->priority) * 2 + (&count - both_counts),
+									writer->install_id);
 	const TimestampTz now = GetCurrentTimestamp();
 
-	if (credit->left < -change->ready || now >= credit->until || now < credit->until - USECS_PER_SEC)
+	if (credit->left < removed || now >= credit->until || now < credit->until - USECS_PER_SEC)
 	{
-		const int64 sum = sum_ready(&writer->rows, change->log_id, change->priority) + ready_later;
+		const int64 sum = sum_shards(&writer->rows, change->log_id, change->priority, count.column) + later;
 
-		if (sum + change->ready < 0)
-			raise_drifted(writer->install_id, change, true, sum, -change->ready);
-		credit->left = (sum + change->ready) / credit_share;
+		if (sum < removed)
+			raise_drifted(writer->install_id, change, count, sum);
+		credit->left = (sum - removed) / count.credit_share;
 		credit->until = now + USECS_PER_SEC;
 		return;
 	}
-	credit->left += change->ready;
+	credit->left -= removed;
 }
 
 /* Wait for a row that is locked or being created, and widen the queue's spread. */
@@ -139,20 +150,20 @@ wait_bounded(ShardWriter *writer, Wait wait)
 
 /* Check a change, and add it to the locked row or create the row. Returns false if another session is creating it. */
 bool
-write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, bool exists)
+write_row(ShardWriter *writer, const ShardCounts *change, const ShardCounts &later, bool exists)
 {
 	EraHandle *rows = &writer->rows;
-	const int64 ready = exists ? DatumGetInt64(rows->values[shard_col_ready]) : 0;
-	const int64 in_flight = exists ? DatumGetInt64(rows->values[shard_col_in_flight]) : 0;
+	const auto stored = [&](const Count &count) { return exists ? DatumGetInt64(rows->values[count.column]) : 0; };
 
-	if (in_flight + change->in_flight < 0)
-		raise_drifted(writer->install_id, change, false, in_flight, -change->in_flight);
-	check_ready(writer, change, ready, ready_later);
+	for (const Count &count : both_counts)
+		check_count(writer, count, change, stored(count), later.*count.field);
 	if (!exists && !era_create(rows))
 		return false;
-	rows->values[shard_col_ready] = Int64GetDatum(ready + change->ready);
-	rows->values[shard_col_in_flight] = Int64GetDatum(in_flight + change->in_flight);
-	rows->nulls[shard_col_ready] = rows->nulls[shard_col_in_flight] = false;
+	for (const Count &count : both_counts)
+	{
+		rows->values[count.column] = Int64GetDatum(stored(count) + change->*count.field);
+		rows->nulls[count.column] = false;
+	}
 	if (exists)
 		era_update(rows);
 	else
@@ -162,7 +173,7 @@ write_row(ShardWriter *writer, const ShardCounts *change, int64 ready_later, boo
 
 /* Returns false if it must be retried with a newer snapshot. */
 bool
-apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later, Snapshot snapshot, int *stale)
+apply(ShardWriter *writer, const ShardCounts *change, const ShardCounts &later, Snapshot snapshot, int *stale)
 {
 	const auto wait_for_creation = [&] { era_wait_for_creator(&writer->rows); };
 	EraLock lock;
@@ -173,7 +184,7 @@ apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later, Snapsho
 			lock = era_lock(&writer->rows, false);
 			if (lock == EraLock::locked)
 				wait_bounded(writer, [&] { lock = era_lock(&writer->rows, true); });
-			return lock == EraLock::ok && write_row(writer, change, ready_later, true);
+			return lock == EraLock::ok && write_row(writer, change, later, true);
 		case EraSeek::running:
 			wait_bounded(writer, wait_for_creation);
 			return false;
@@ -183,7 +194,7 @@ apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later, Snapsho
 				wait_bounded(writer, wait_for_creation);
 			return false;
 		case EraSeek::absent:
-			return write_row(writer, change, ready_later, false);
+			return write_row(writer, change, later, false);
 	}
 	pg_unreachable();
 }
@@ -252,7 +263,7 @@ shard_writer_close(ShardWriter *writer)
 }
 
 void
-shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later)
+shard_writer_apply(ShardWriter *writer, const ShardCounts *change, const ShardCounts &later)
 {
 	bool done = false;
 	int stale = 0;
@@ -271,7 +282,7 @@ shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 ready_l
 
 		CHECK_FOR_INTERRUPTS();
 		snapshot = register_latest_snapshot();
-		done = apply(writer, change, ready_later, snapshot, &stale);
+		done = apply(writer, change, later, snapshot, &stale);
 		era_release_snapshot(&writer->rows);
 		UnregisterSnapshot(snapshot);
 	}

@@ -27,10 +27,10 @@ void shard_writer_close(ShardWriter *writer);
 
 /*
  * Add a change to a shard's counts. Waits up to queen.flush_timeout for an uncommitted writer (QN002). Raises QN003 if
- * a count would fall below zero. ready_later is what this transaction will still add to the priority's ready count in
- * other shards.
+ * a count would fall below zero. `later` is what this transaction will still add to the priority's counts in other
+ * shards.
  */
-void shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later);
+void shard_writer_apply(ShardWriter *writer, const ShardCounts *change, const ShardCounts &later);
 
 /* Read a shard's rows, for the error that this may raise. */
 void shard_row_probe(const ShardCounts &shard);

@@ -13,7 +13,6 @@
 #include "server/calls/uuids.h"
 #include "server/memory/kept_array.h"
 #include "server/settings.h"
-#include "workqueue/counts/shard_choice.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/put/survivor.h"
 #include "workqueue/rows/keys.h"
@@ -27,15 +26,14 @@ namespace queen
 namespace
 {
 
-/* A log that this transaction has locked, and the shard that counts its new messages. */
+/* A log that this transaction has locked. */
 struct LockedLog
 {
 	int64 log_id;
 	SubTransactionId sub;
-	int16 shard;
 };
 
-/* For further logs, each call takes the lock and draws a shard again. */
+/* For further logs, each call takes the lock again. */
 constexpr uint32 max_notes = 1000;
 constexpr uint32 kept_notes = 16;
 constinit KeptArray<LockedLog, kept_notes> notes = {};
@@ -55,13 +53,12 @@ ended(bool committed)
 	kept_array_clear(&notes);
 }
 
-/* Find or create the queue, and lock its log. Returns the shard. */
-int16
+/* Find or create the queue, and lock its log. */
+void
 lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 {
 	QueueTable queues;
 	const LockedLog *note;
-	int16 shard;
 
 	queue_table_open(&queues, RowExclusiveLock);
 	for (int64 locked = 0;;)
@@ -82,15 +79,11 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 			break;
 	}
 	queue_table_close(&queues);
-	if (note != nullptr)
-		return note->shard;
-	shard = shard_choice_draw(own_install_id(), queue->log_id);
-	if (notes.count < max_notes)
+	if (note == nullptr && notes.count < max_notes)
 	{
 		kept_array_reserve(&notes, 1);
-		notes.items[notes.count++] = {queue->log_id, GetCurrentSubTransactionId(), shard};
+		notes.items[notes.count++] = {queue->log_id, GetCurrentSubTransactionId()};
 	}
-	return shard;
 }
 
 } // namespace
@@ -105,7 +98,7 @@ put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create
 	*target = {};
 	node_note_work(tenant, queue);
 	node_check_job(queue);
-	target->shard = lock_queue(tenant, queue, may_create, &target->queue);
+	lock_queue(tenant, queue, may_create, &target->queue);
 	target->now = GetCurrentTimestamp();
 	message_table_open(&target->messages, RowExclusiveLock);
 }
@@ -145,7 +138,6 @@ put_message(PutTarget *target, const WorkMessage *message)
 	MessageRow row = {};
 
 	Assert(target->queue.kind == QueueKind::work);
-	Assert(target->shard >= 0 && target->shard < max_shards);
 	row.log_id = target->queue.log_id;
 	row.order = message->order != 0 ? message->order % keyed_orders : put_next_order(target);
 	if (message->headers != nullptr)
@@ -161,7 +153,7 @@ put_message(PutTarget *target, const WorkMessage *message)
 		row.nulls[column] = column == message_col_delivered_at || column == message_col_receipt;
 	row.values[message_col_id] = PointerGetDatum(message->id.bytes);
 	row.values[message_col_enqueued_at] = TimestampTzGetDatum(target->now);
-	row.values[message_col_shard] = Int16GetDatum(target->shard);
+	row.values[message_col_shard] = Int16GetDatum(0);
 	message_set_content(&target->messages, &row, value_form(message->raw, message->is_text), message->content);
 	row.values[message_col_headers] = PointerGetDatum(message->headers);
 	row.nulls[message_col_headers] = message->headers == nullptr;

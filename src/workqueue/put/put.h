@@ -40,7 +40,6 @@ struct PutTarget
 {
 	QueueRow queue;
 	MessageTable messages;
-	int16 shard;
 	int64 next_order;
 	int64 orders; /* reserved and not yet used */
 	TimestampTz now;

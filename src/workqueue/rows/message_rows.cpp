@@ -37,12 +37,13 @@ seems_chosen(TupleTableSlot *slot)
 	return queue_find_by_log(slot_int8(slot, message_col_log_id), &queue) && queue.options.message_ttl == week;
 }
 
-/* Change the counts of the row's shard. */
+/* In the shard of this process: a worker's handlers would otherwise all commit in turn, in that of its loop. */
 void
 count(const MessageTable *messages, const MessageRow *row, int ready, int in_flight)
 {
-	rollup_note(messages->install_id,
-				{row->log_id, row->priority, DatumGetInt16(row->values[message_col_shard]), ready, in_flight});
+	const int16 shard = shard_choice_draw(messages->install_id, row->log_id);
+
+	rollup_note(messages->install_id, {row->log_id, row->priority, shard, ready, in_flight});
 }
 
 void
@@ -57,11 +58,7 @@ count_update(const MessageTable *messages, const MessageRow *before, const Messa
 void
 count_delete(const MessageTable *messages, const MessageRow *row)
 {
-	if (row->in_flight)
-		count(messages, row, 0, -1);
-	else
-		rollup_note(messages->install_id,
-					{row->log_id, row->priority, shard_choice_draw(messages->install_id, row->log_id), -1, 0});
+	count(messages, row, row->in_flight ? 0 : -1, row->in_flight ? -1 : 0);
 }
 
 /*

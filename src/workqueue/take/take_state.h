@@ -40,7 +40,6 @@ struct Take
 	TimestampTz now = GetCurrentTimestamp();
 	TakeResult taken;
 	MessageTable messages;
-	int16 shard; /* counts the messages that this process has in flight */
 	int64 burials;
 	PassedBy passed = passed_none;
 	const PassedBy *chosen; /* while the call tries a message that was skipped */
