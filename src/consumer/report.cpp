@@ -95,7 +95,6 @@ struct Report
 {
 	std::string_view given;
 	Treatment treatment;
-	uint64 bit;			/* see Holding */
 	JobVerdict verdict; /* without a message_id, it is about a partition */
 	int64 offset;
 	std::span<Jsonb *> sends;
@@ -550,6 +549,14 @@ write_answer(JsonWriter *out, const Report *report)
 	out->close('}');
 }
 
+/* See Holding. 0 if the report has no lease. */
+uint64
+lease_bit(std::string_view lease)
+{
+	return lease.empty() ? 0
+						 : UINT64CONST(1) << hash_bytes((const unsigned char *) lease.data(), (int) lease.size()) % 64;
+}
+
 /* Decide what is done with each heartbeat, without parsing any. Returns whether a report is left to apply. */
 bool
 sort_out(LocalArray<Report> *reports, Holding *holding, bool is_working)
@@ -559,24 +566,28 @@ sort_out(LocalArray<Report> *reports, Holding *holding, bool is_working)
 	for (Report &report : *reports)
 	{
 		std::string_view outcome, start, started;
+		uint64 bit = 0;
 		bool carries_more = false;
 
+		/* a backlog has only outcomes */
+		if (report.given.find("\"extend\"") == std::string_view::npos)
+			continue;
 		json_each_member(report.given, [&](std::string_view name, std::string_view json) {
 			if (name == "lease")
-				report.bit = UINT64CONST(1) << hash_bytes((const unsigned char *) json.data(), (int) json.size()) % 64;
+				bit = lease_bit(json);
 			else if (name == "outcome" || name == "start" || name == "started")
 				(name == "outcome" ? outcome : name == "start" ? start : started) = json;
 			else
 				carries_more |= name != "id" && name != "once" && name != "committed" && json != "null";
 		});
-		if (outcome != "\"extend\"" || report.bit == 0)
+		if (outcome != "\"extend\"" || bit == 0)
 			continue;
 		report.verdict.answer = {ReportStatus::held};
 		if (start == "\"alone\"" && !is_working)
 			report.treatment = Treatment::requeue;
 		else if (start == "\"alone\"")
 		{
-			report.treatment = (holding->due & report.bit) != 0 ? Treatment::keep_back : Treatment::skip;
+			report.treatment = (holding->due & bit) != 0 ? Treatment::keep_back : Treatment::skip;
 			if (holding->waiting++ == 0)
 				first_waiting = &report;
 		}
@@ -586,7 +597,7 @@ sort_out(LocalArray<Report> *reports, Holding *holding, bool is_working)
 			if (!start.empty() && start != "null")
 				report.treatment = Treatment::start;
 			else if (!carries_more)
-				report.treatment = (holding->due & report.bit) != 0 ? Treatment::listed : Treatment::skip;
+				report.treatment = (holding->due & bit) != 0 ? Treatment::listed : Treatment::skip;
 		}
 	}
 	if (first_waiting != nullptr && (holding->running == 0 || holding->has_waited_long))
@@ -615,7 +626,7 @@ note_holding(Holding *holding, const Report &report)
 
 	holding->held += answer->status == ReportStatus::held || answer->status == ReportStatus::locked;
 	if (answer->status == ReportStatus::locked)
-		holding->locked |= report.bit;
+		holding->locked |= lease_bit(field_json(&report, field_lease));
 	if (answer->interval != 0)
 		holding->interval = Min(holding->interval, answer->interval);
 	if (answer->status == ReportStatus::held)

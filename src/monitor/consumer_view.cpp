@@ -122,7 +122,8 @@ void
 add_held_shard(const ShardCounts *counts, void *pass)
 {
 	if (counts->in_flight != 0 && counts->priority >= priority_low && counts->priority <= priority_high)
-		((ConsumerPass *) pass)->logs.enter(counts->log_id)->in_flight[counts->priority - priority_low] += counts->in_flight;
+		((ConsumerPass *) pass)->logs.enter(counts->log_id)->in_flight[counts->priority - priority_low] +=
+			counts->in_flight;
 }
 
 void

@@ -481,6 +481,30 @@ def test_a_deferred_constraint_fails_the_whole(db, q, jobs, drain, table, source
     assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("completed", [1, 2])
 
 
+def test_psycopg_completes_and_commits_in_one_statement(db, q, jobs, drain, table):
+    with closing(psycopg.connect()) as conn:
+        notices = []
+        conn.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        jobs.work(q.name, transaction=lambda: nullcontext(conn))(lambda job, _: write(conn, table) and None)
+        job_ids = [enqueue(db, q.name, n) for n in range(2)]
+        drain(concurrency=1)
+        [(last,)] = db.execute("SELECT query FROM pg_stat_activity WHERE pid = %s", [conn.info.backend_pid])
+        assert "queen.complete" in last and notices == []
+        conn.rollback()  # psycopg refuses this while it thinks that a block is open
+    assert [get_job(db, q.name, it).state for it in job_ids] == ["completed"] * 2 and effects(db, table) == [1, 1]
+
+
+def test_a_job_that_is_lost_before_that_statement_commits_nothing(db, q, jobs, drain, table):
+    @jobs.work(q.name, transaction=psycopg.connect)
+    def handle(job, conn):
+        write(conn, table)
+        db.execute("SELECT queen.complete(%s, %s)", [job.id, job.receipt])
+
+    enqueue(db, q.name, 1)
+    drain()
+    assert effects(db, table) == []
+
+
 @pytest.mark.parametrize("has_committed", [True, False])
 def test_a_step_that_loses_its_connection_fails_only_if_it_is_undone(db, q, jobs, drain, table, has_committed):
     @contextmanager

@@ -115,8 +115,8 @@ check_count(const ShardWriter *writer, const Count &count, const ShardCounts *ch
 	if (removed <= 0 || stored >= removed)
 		return;
 
-	Credit *credit = &credits.enter((change->log_id * 4 + change->priority) * 2 + (&count - both_counts),
-									writer->install_id);
+	Credit *credit =
+		&credits.enter((change->log_id * 4 + change->priority) * 2 + (&count - both_counts), writer->install_id);
 	const TimestampTz now = GetCurrentTimestamp();
 
 	if (credit->left < removed || now >= credit->until || now < credit->until - USECS_PER_SEC)

@@ -18,12 +18,13 @@ export class Sql {
 
   private write(style: ParameterStyle, parameters: (string | null)[]): string {
     let text = this.parts[0] ?? '';
-    this.values.forEach((value, i) => {
+    for (let i = 0; i < this.values.length; i++) {
+      const value = this.values[i] ?? null;
       const rest = this.parts[i + 1] ?? '';
       if (value instanceof Sql) text += value.write(style, parameters);
       else text += `$${parameters.push(value)}${style === 'typed' && rest.startsWith('::') ? '' : '::text'}`;
       text += rest;
-    });
+    }
     return text;
   }
 }

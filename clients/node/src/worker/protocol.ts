@@ -169,24 +169,24 @@ export class WorkerCalls extends Calls {
   }
 
   async report(reports: string[], options: { wake?: true; witness?: 'alive' | 'gone' } = {}): Promise<Result> {
-    return this.result(sql`SELECT queen.worker_report(${this.caller.worker}::uuid, ${listOf(reports)},
-      ${await this.options(options)})${this.column}`);
+    return this.result(sql`SELECT queen.worker_report(${this.caller.worker}::uuid, ${listOf(reports)}::json,
+      ${await this.options(options)}::jsonb)${this.column}`);
   }
 
   /** For the helpers for tests. */
   async take(source: SourceName, slots: number): Promise<Result> {
     return this.result(sql`SELECT queen.worker_take(${this.caller.worker}::uuid, ${namesOf([source])},
-      ${slots}::integer, NULL, ${await this.options(FORM)})${this.column}`);
+      ${slots}::integer, NULL, ${await this.options(FORM)}::jsonb)${this.column}`);
   }
 
   async wait(names: Sql, timeout: number, slots = 0, reports: string[] = [], options?: WaitOptions): Promise<Result> {
     const { worker, node } = this.caller;
     // Any other server refuses a take. A consumer takes whatever the node has, so the epoch does not matter.
     const id = node === undefined || slots + (options?.ahead ?? 0) === 0
-      ? sql`${worker}::uuid` : sql`CASE WHEN ${routed('pg-queen', node, null)} <> '' THEN ${worker}::uuid END`;
+      ? worker : sql`CASE WHEN ${routed('pg-queen', node, null)} <> '' THEN ${worker}::uuid END`;
     // CALL reads the defaults of missing arguments each time, even if it is prepared.
-    return this.result(sql`CALL queen.worker_wait(${id}, ${names}, ${slots}::integer,
-      ${listOf(reports)}, ${interval(timeout)}::interval, ${await this.options({ ...options, ...FORM })}, NULL)`);
+    return this.result(sql`CALL queen.worker_wait(${id}::uuid, ${names}, ${slots}::integer,
+      ${listOf(reports)}::json, ${interval(timeout)}::interval, ${await this.options(options, FORM)}::jsonb, NULL)`);
   }
 
   /** Other drivers would parse JSON themselves. A worker's own connection saves the server that copy. */
@@ -194,9 +194,9 @@ export class WorkerCalls extends Calls {
     return this.caller.worker === null ? sql`::text AS result` : sql` AS result`;
   }
 
-  private async options(options: object): Promise<Sql> {
+  private async options(...parts: (object | undefined)[]): Promise<string> {
     try {
-      return sql`${JSON.stringify({ ...options, backend_pid: await this.caller.connect?.() })}::jsonb`;
+      return JSON.stringify(Object.assign({ backend_pid: await this.caller.connect?.() }, ...parts));
     } catch (error) {
       throw translate(error, this.right);
     }
@@ -207,8 +207,8 @@ export class WorkerCalls extends Calls {
   }
 }
 
-function listOf(reports: string[]): Sql {
-  return sql`${reports.length ? `[${reports.join(',')}]` : null}::json`;
+function listOf(reports: string[]): string | null {
+  return reports.length ? `[${reports.join(',')}]` : null;
 }
 
 export function namesOf(sources: readonly SourceName[]): Sql {

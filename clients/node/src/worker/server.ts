@@ -98,8 +98,9 @@ export class Server {
 
   async wait(offer: Offer, timeout: number, reports: string[], options: WaitOptions): Promise<Result> {
     const { slots, ahead, limits, look } = offer;
+    const { take, seen, state } = options;
     const result = await this.mainCalls(timeout).wait(this.names, timeout, slots, reports, {
-      ...options, look, may_block: true, max_messages: this.maxMessages, pace_ms: this.settings.pace,
+      take, seen, state, look, may_block: true, max_messages: this.maxMessages, pace_ms: this.settings.pace,
       ahead: ahead || undefined, limits: limits.length ? limits : undefined,
       burst: this.settings.burst ? true : undefined,
     });

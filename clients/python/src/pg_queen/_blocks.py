@@ -22,9 +22,12 @@ class Blocks:
         self._exits.append((block.__aexit__, True))
         return value
 
-    def on_exit(self, function: Callable[[BaseException | None], Any], is_async: bool = False) -> None:
-        """The function gets the error, if there is one."""
-        self._exits.append((lambda _, error, __: function(error), is_async))
+    def on_exit(self, function: Callable[[BaseException | None], Any], is_async: bool = False, depth: int = -1) -> None:
+        """The function gets the error, if there is one. With depth, it runs when only so many blocks are left."""
+        self._exits.insert(len(self) if depth < 0 else depth, (lambda _, error, __: function(error), is_async))
+
+    def __len__(self) -> int:
+        return len(self._exits)
 
     async def __aenter__(self) -> Blocks:
         return self

@@ -67,6 +67,8 @@ class Call(Generic[T_co]):
     sleep: float = 0
     ids: Literal["one"] | int | None = None
     """Of a call that sends: it returns one id, or a list of so many. Such a call can wait for a commit."""
+    commits: bool = False
+    """It ends with COMMIT. See Transaction.may_commit."""
 
     def numbered_sql(self) -> str:
         numbers = itertools.count(1)
@@ -635,6 +637,11 @@ def complete(job_id: str, receipt: Fragment, result: object, codec: Codec | None
         [job_id, *receipt[1], None if result is None else seal(codec, to_json(result))[0]],
         first_value,
     )
+
+
+def complete_and_commit(job_id: str, receipt: str) -> Call[bool]:
+    """Both are UUIDs from the server. If the completion raises, the COMMIT does not run."""
+    return Call(f"SELECT queen.complete('{job_id}', '{receipt}', NULL); COMMIT", [], lambda _: True, commits=True)
 
 
 def ack(lease: Fragment, offset: int) -> Call[bool]:

@@ -107,8 +107,9 @@ def seal(codec: Codec | None, text: str | None, payload: bytes | None = None) ->
 def is_envelope(stored: object) -> bool:
     return (
         isinstance(stored, dict)
+        and "queen_codec" in stored
         and len(stored) == 2
-        and isinstance(stored.get("queen_codec"), str)
+        and isinstance(stored["queen_codec"], str)
         and isinstance(stored.get("json", stored.get("bytes")), str)
     )
 

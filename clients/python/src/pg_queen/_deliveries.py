@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import hashlib
+import math
 import threading
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
+from time import monotonic
 from typing import Any, Generic, TypeVar
 from uuid import UUID
 
@@ -26,7 +27,7 @@ from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNod
 T = TypeVar("T")
 
 
-@dataclass(eq=False, kw_only=True)
+@dataclass(eq=False)
 class Delivery(Generic[T]):
     """What jobs and the messages of logs have in common."""
 
@@ -34,7 +35,7 @@ class Delivery(Generic[T]):
     message: T
     headers: dict[str, Any]
     attempt: int
-    node: int | None = None
+    node: int | None
     """The number of its node, if the worker is that of a cluster."""
 
     # Parsing a UUID takes longer than all else that is done for a message, so it waits until somebody asks.
@@ -42,10 +43,10 @@ class Delivery(Generic[T]):
     _idempotency_key: str = field(repr=False)
     _token: str = field(repr=False)
     _cancelled: LazyEvent = field(repr=False)
-    _completing: Callable[[], AbstractContextManager[None]] = field(repr=False)
-    _codec: Codec | None = field(default=None, repr=False)
-    _commits: OwnCommits = field(default_factory=OwnCommits, repr=False)
-    _is_settled: bool = field(default=False, init=False, repr=False)
+    _codec: Codec | None = field(repr=False)
+    _commits: OwnCommits = field(repr=False)
+    _is_last = True  # of its lease
+    _is_settled = False
 
     @cached_property
     def cancelled(self) -> threading.Event:
@@ -73,14 +74,19 @@ class Delivery(Generic[T]):
         value = self.headers.get(name)
         return value if isinstance(value, str) else None
 
-    @contextmanager
-    def _settling(self, conn: Connection, call: _calls.Call[bool]) -> Iterator[_calls.Call[bool]]:
+    async def _settle(self, conn: Connection, call: _calls.Call[bool], is_async: bool) -> None:
+        """Never suspends unless is_async. A delivery that a test has made up has no token."""
         if self._token and commits_at_once(conn):
             text = "this connection has no open transaction, so the completion commits at once, apart from the work"
             warn(text, TransactionWarning)
+        if self.node is not None:
+            call = _calls.only_on(self.node, self.queue, call)
+        commits = self._commits
+        commits.is_touched = True
+        if self._is_last:
+            commits.ended_at = math.inf
         try:
-            with self._completing():
-                yield call if self.node is None else _calls.only_on(self.node, self.queue, call)
+            is_held = not self._token or (await execute_async(conn, call) if is_async else execute(conn, call))
         except Exception as error:
             if sqlstate(error) == "QN001":
                 raise self._lost() from error
@@ -92,17 +98,18 @@ class Delivery(Generic[T]):
                 f"{self._id} of queue {self.queue!r} is on node {self.node}, and this connection leads to another"
                 f" server{right}: use that of Cluster.transaction"
             ) from error
-
-    def _lost(self) -> Lost:
-        return Lost(f"{self._id} of queue {self.queue!r} is no longer this worker's")
-
-    def _check(self, is_held: bool) -> None:
+        finally:
+            if self._is_last:
+                commits.ended_at = monotonic()
         if not is_held:
             raise self._lost()
         self._is_settled = True
 
+    def _lost(self) -> Lost:
+        return Lost(f"{self._id} of queue {self.queue!r} is no longer this worker's")
 
-@dataclass(eq=False, kw_only=True)
+
+@dataclass(eq=False)
 class Job(Delivery[T]):
     """One delivery of a job of a work queue."""
 
@@ -112,6 +119,7 @@ class Job(Delivery[T]):
 
     _open_steps: Callable[[], Steps] = field(default=Steps, repr=False)
     _on_progress: Callable[[Reading], None] | None = field(default=None, repr=False)
+    _was_sent = False  # a send of its handler has returned its id
 
     @cached_property
     def _steps(self) -> Steps:
@@ -140,16 +148,17 @@ class Job(Delivery[T]):
 
         Raises Lost if it is too late. If the transaction does not commit, the attempt fails.
         """
-        with self._settling(conn, self._completion(result)) as call:
-            self._check(not self._token or execute(conn, call))
+        run_now(self._settle(conn, self._completion(result), False))
 
     async def complete_async(self, conn: Connection, result: object = None) -> None:
         """Like complete, on an asynchronous connection."""
-        with self._settling(conn, self._completion(result)) as call:
-            self._check(not self._token or await execute_async(conn, call))
+        await self._settle(conn, self._completion(result), True)
 
-    def _completion(self, result: object) -> _calls.Call[bool]:
-        call = _calls.complete(self._id, self._commits.checked(self._id, self._token), result, self._codec)
+    def _completion(self, result: object, may_commit: bool = False) -> _calls.Call[bool]:
+        if may_commit and result is None and self.node is None:
+            call = _calls.complete_and_commit(self._id, self._token)
+        else:
+            call = _calls.complete(self._id, self._commits.checked(self._id, self._token), result, self._codec)
         self._commits.is_completed = True
         return call
 
@@ -234,26 +243,25 @@ class Job(Delivery[T]):
         return await self._steps.needs(True)
 
 
-@dataclass(eq=False, kw_only=True)
+@dataclass(eq=False)
 class Message(Delivery[T]):
     """One delivery of a message of a log to a consumer group."""
 
     group: str
     partition: str
     offset: int
+    _is_last: bool = field(default=True, repr=False)
 
     def ack(self, conn: Connection) -> None:
         """Completes this message and those before it in the connection's transaction.
 
         Raises Lost if it is too late. If the transaction does not commit, the attempt fails.
         """
-        with self._settling(conn, self._acknowledgement()) as call:
-            self._check(not self._token or execute(conn, call))
+        run_now(self._settle(conn, self._acknowledgement(), False))
 
     async def ack_async(self, conn: Connection) -> None:
         """Like ack, on an asynchronous connection."""
-        with self._settling(conn, self._acknowledgement()) as call:
-            self._check(not self._token or await execute_async(conn, call))
+        await self._settle(conn, self._acknowledgement(), True)
 
     def _acknowledgement(self) -> _calls.Call[bool]:
         self._commits.unconfirmed = max(self._commits.unconfirmed or 0, self.offset)

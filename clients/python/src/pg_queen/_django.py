@@ -13,6 +13,7 @@ from uuid import UUID, SafeUUID
 from psycopg.pq import TransactionStatus
 
 from ._calls import Call, Rows
+from ._psycopg import run_script
 from ._transactions import Candidate, choose, examine, mark_joined
 from .errors import Error
 
@@ -24,6 +25,10 @@ _WRITE = re.compile(r"(?:^|[();])\s*(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCA
 def run(conn: Any, call: Call[Any]) -> Rows:
     if conn.vendor != "postgresql":
         raise TypeError(f"queen needs PostgreSQL, and this Django connection is to {conn.vendor}")
+    if call.commits:  # the atomic block then finds nothing left to commit, and runs its hooks
+        conn.validate_no_broken_transaction()
+        with conn.wrap_database_errors:
+            return run_script(conn.connection, call.sql)
     with conn.cursor() as cursor:
         cursor.execute(call.sql, call.params)
         return cursor.fetchall() if call.has_rows else []
@@ -199,9 +204,7 @@ def atomic(conn: Any) -> Any:
 
 
 def connection_named(alias: str) -> Any:
-    from django.db import connections
-
-    return connections[alias]
+    return sys.modules["django.db"].connections[alias]
 
 
 def is_loaded() -> bool:

@@ -10,7 +10,7 @@ import socket
 import sys
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
-from functools import wraps
+from functools import lru_cache, wraps
 from typing import Any, Concatenate, NoReturn, ParamSpec, TypeAlias, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -18,7 +18,7 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.rows import tuple_row
 
-from . import _django, _sqlalchemy
+from . import _django, _psycopg, _sqlalchemy
 from ._blocks import Blocks
 from ._calls import Call, Rows
 from ._codec import DEFAULT, CodecOption, defaulting_to
@@ -32,10 +32,18 @@ T = TypeVar("T")
 # Most of the classes that are accepted belong to packages that need not be installed.
 Connection: TypeAlias = Any
 
-_DRIVERS = ("asyncpg", "psycopg", "psycopg2", "sqlalchemy")
-_CONNECTION_CLASSES = (
-    "AsyncConnection AsyncSession Connection PoolConnectionProxy Session async_scoped_session connection scoped_session"
-).split()
+# A name for the driver, a module, and its classes of connections.
+_CLASSES = (
+    ("psycopg", "psycopg", "Connection", "AsyncConnection"),
+    ("psycopg2", "psycopg2.extensions", "connection"),
+    ("asyncpg", "asyncpg", "Connection"),
+    ("asyncpg", "asyncpg.pool", "PoolConnectionProxy"),
+    ("sqlalchemy", "sqlalchemy.engine", "Connection"),
+    ("sqlalchemy", "sqlalchemy.orm", "Session", "scoped_session"),
+    ("async sqlalchemy", "sqlalchemy.ext.asyncio", "AsyncConnection", "AsyncSession", "async_scoped_session"),
+)
+
+_IDLE = psycopg.pq.TransactionStatus.IDLE
 
 # A server that has vanished is noticed within half a minute, instead of after hours.
 _CONNECTION_DEFAULTS = {
@@ -61,17 +69,27 @@ class Router:
 
 
 def _is_instance(conn: object, module: str, *names: str) -> bool:
-    """Imports nothing: an object of a module's class can only exist if the application has imported the module."""
+    return _is_subclass(conn.__class__, module, *names)
+
+
+def _is_subclass(kind: type, module: str, *names: str) -> bool:
+    """Imports nothing: a subclass can only exist if the application has imported the module."""
     found = sys.modules.get(module)
-    return found is not None and isinstance(conn, tuple(getattr(found, name, ()) for name in names))
+    return issubclass(kind, tuple(getattr(found, name, ()) for name in names))
+
+
+@lru_cache(maxsize=1000)
+def _driver_of(kind: Any) -> str:
+    """A job that runs exactly once asks a dozen times."""
+    return next((driver for driver, *classes in _CLASSES if _is_subclass(kind, *classes)), "")
 
 
 def is_psycopg2(conn: object) -> bool:
-    return _is_instance(conn, "psycopg2.extensions", "connection")
+    return _driver_of(conn.__class__) == "psycopg2"
 
 
 def _is_asyncpg(conn: object) -> bool:
-    return _is_instance(conn, "asyncpg", "Connection")
+    return _driver_of(conn.__class__) == "asyncpg"
 
 
 def is_django(conn: object) -> bool:
@@ -80,28 +98,24 @@ def is_django(conn: object) -> bool:
 
 
 def _is_sqlalchemy(conn: object) -> bool:
-    is_session = _is_instance(conn, "sqlalchemy.orm", "Session", "scoped_session")
-    return is_session or _is_instance(conn, "sqlalchemy.engine", "Connection")
+    return _driver_of(conn.__class__) == "sqlalchemy"
 
 
 def _is_async_sqlalchemy(conn: object) -> bool:
-    return _is_instance(conn, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection", "async_scoped_session")
+    return _driver_of(conn.__class__) == "async sqlalchemy"
 
 
 def is_of_sqlalchemy(conn: object) -> bool:
-    return "sqlalchemy" in sys.modules and (_is_sqlalchemy(conn) or _is_async_sqlalchemy(conn))
+    return _driver_of(conn.__class__) in ("sqlalchemy", "async sqlalchemy")
 
 
 def is_async_connection(conn: object) -> bool:
-    return isinstance(conn, psycopg.AsyncConnection) or _is_async_sqlalchemy(conn) or _is_asyncpg(conn)
+    return isinstance(conn, psycopg.AsyncConnection) or _driver_of(conn.__class__) in ("async sqlalchemy", "asyncpg")
 
 
 def is_connection_class(kind: type) -> bool:
     """Of a driver or SQLAlchemy. Unlike isinstance, this runs no code of any object."""
-    return any(
-        base.__name__ in _CONNECTION_CLASSES and str(base.__module__).partition(".")[0] in _DRIVERS
-        for base in kind.__mro__
-    )
+    return bool(_driver_of(kind))
 
 
 def nesting(conn: Connection) -> tuple[object, object]:
@@ -116,7 +130,7 @@ def nesting(conn: Connection) -> tuple[object, object]:
 
 def _with_binary_arrays(call: Call[Any]) -> str:
     """In the text format, psycopg would escape every quote of every element."""
-    if any(isinstance(param, list) for param in call.params):
+    if "[]" in call.sql and any(isinstance(param, list) for param in call.params):
         return call.sql.replace("%s::text[]", "%b::text[]").replace("%s::bytea[]", "%b::bytea[]")
     return call.sql
 
@@ -129,6 +143,8 @@ def _on_cursor(cursor: Any, sql: str, call: Call[Any]) -> Rows:
 
 def _rows(conn: Connection, call: Call[Any]) -> Rows:
     if isinstance(conn, psycopg.Connection):
+        if call.commits:
+            return _psycopg.run_script(conn, call.sql)
         return _on_cursor(psycopg.Cursor(conn, row_factory=tuple_row), _with_binary_arrays(call), call)
     if is_psycopg2(conn):
         return _on_cursor(conn.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor), call.sql, call)
@@ -159,7 +175,7 @@ async def _rows_async(conn: Connection, call: Call[Any]) -> Rows:
 def commits_at_once(conn: Connection) -> bool:
     """Is the connection known to be in autocommit mode, outside any transaction?"""
     if isinstance(conn, psycopg.BaseConnection) or is_psycopg2(conn):
-        return bool(conn.autocommit and conn.info.transaction_status == psycopg.pq.TransactionStatus.IDLE)
+        return bool(conn.autocommit and conn.info.transaction_status == _IDLE)
     if _is_asyncpg(conn):
         return not conn.is_in_transaction()
     return is_django(conn) and _django.commits_at_once(conn)
@@ -169,14 +185,16 @@ async def begin(stack: Blocks, conn: Connection, is_async: bool) -> bool:
     """Adds a transaction to the stack. If the connection is in one already, adds a savepoint and returns true."""
     block: Any
     if isinstance(conn, psycopg.AsyncConnection if is_async else psycopg.Connection):
-        is_open, block = conn.info.transaction_status != psycopg.pq.TransactionStatus.IDLE, conn.transaction()
+        is_open = conn.pgconn.transaction_status != _IDLE
+        is_nested = is_open or conn.pgconn.pipeline_status
+        block = _psycopg.Block(conn) if isinstance(conn, psycopg.Connection) and not is_nested else conn.transaction()
     elif _is_async_sqlalchemy(conn) if is_async else _is_sqlalchemy(conn):
         is_open = (conn() if callable(conn) else conn).in_transaction()
         block = conn.begin_nested() if is_open else conn.begin()
     elif is_async and _is_asyncpg(conn):
         is_open, block = conn.is_in_transaction(), conn.transaction()
     elif not is_async and is_psycopg2(conn):
-        is_open = conn.info.transaction_status != psycopg.pq.TransactionStatus.IDLE
+        is_open = conn.info.transaction_status != _IDLE
         block = savepoint(conn) if is_open else conn
     elif not is_async and is_django(conn):
         is_open, block = not _django.commits_at_once(conn), _django.atomic(conn)

@@ -8,11 +8,12 @@ from functools import cache, partial, wraps
 from typing import Any
 
 from . import _django
+from ._blocks import Blocks
 from ._deliveries import Job
 from ._drivers import Connection, is_django
 from ._encoding import to_json
 from ._threads import is_async_function, run_now
-from ._using import Transaction, Using, called
+from ._using import Transaction, Using
 from ._verdicts import Fail
 from .errors import EncodeError, Lost, TransactionWarning, warn
 
@@ -73,24 +74,26 @@ async def settle_with(work: Callable[[Connection], Any], given: Any, using: Usin
     if steps:
         steps.is_one_transaction = True
     transaction = Transaction(using, deliveries[0])
-    async with transaction.open(is_async, is_test):
+    async with Blocks() as stack:
+        await transaction.open(stack, is_async, is_test)
         if transaction.has_joined and not is_test:
             raise Fail("the handler's connection is in a transaction already: pass a pool, Engine or sessionmaker")
         result = await transaction.call(work, is_async)
-        if inspect.isawaitable(result):
+        if result is not None and inspect.isawaitable(result):
             raise TypeError("a handler with a transaction must be an async def itself, if it returns an awaitable")
         if isinstance(error := (steps and steps.refusal) or result, BaseException):
             raise error
-        if any(it._cancelled.is_set() for it in deliveries):  # it may have returned early
-            raise Lost(f"the handler of queue {deliveries[0].queue!r} was told to stop")
+        for delivery in deliveries:
+            if delivery._cancelled.is_set():  # it may have returned early
+                raise Lost(f"the handler of queue {delivery.queue!r} was told to stop")
         if not steps:
             for last in {it.partition: it for it in deliveries}.values():
                 if not last._is_settled:
-                    await called(partial(last.ack_async if is_async else last.ack, transaction.conn), is_async)
+                    await last._settle(transaction.conn, last._acknowledgement(), is_async)
                     last._commits.unconfirmed = None  # a commit that fails raises below
         elif not (is_test or given._is_settled):
-            complete = given.complete_async if is_async else given.complete
-            await called(partial(complete, transaction.conn, _storable(result, steps.is_needed)), is_async)
+            stored = None if result is None else _storable(result, steps.is_needed)
+            await given._settle(transaction.conn, given._completion(stored, transaction.may_commit), is_async)
     return result
 
 

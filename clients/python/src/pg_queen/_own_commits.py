@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import math
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import TypeAlias
 
 # SQL with its parameters.
@@ -22,6 +24,10 @@ class OwnCommits:
     acked: int | None = None
     unconfirmed: int | None = None
     """The highest offset that the handler's current call has acknowledged in a transaction that it ends itself."""
+    is_touched: bool = False
+    """The handler's own transaction has completed some of it, and may still hold its lock."""
+    ended_at: float = -math.inf
+    """When that transaction completed all of it. Infinite while its statement runs."""
     steps: StepSet = field(default_factory=set)
     _acks: set[int] = field(default_factory=set)
     _before: dict[str, StepSet] = field(default_factory=dict)
@@ -29,6 +35,8 @@ class OwnCommits:
     def to_json(self) -> str | None:
         if not (self.server_run and (self.is_completed or self.steps or self.acked is not None)):
             return None
+        if not self.steps and self.acked is None:
+            return _completion_in(self.server_run)
         return self._dump(self.steps.copy(), self.acked, self.is_completed)
 
     def checked(self, job_id: str | None, lease: str, step: str | None = None, acked: int | None = None) -> Fragment:
@@ -67,3 +75,8 @@ class OwnCommits:
         listed = [{"step": name, "failure": failure} for name, failure in steps]
         account = {"server_run": self.server_run, "completed": is_completed, "acked": acked, "steps": listed}
         return json.dumps(account, ensure_ascii=False)  # in SQL_ASCII, jsonb refuses the escapes
+
+
+@lru_cache
+def _completion_in(server_run: str) -> str:
+    return json.dumps({"server_run": server_run, "completed": True})

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextvars import ContextVar
-from typing import TypeVar
+from typing import Any, TypeVar
 from uuid import UUID
 
 T = TypeVar("T")
 
-# The ids of the jobs that the current handler has, and for each whether a send has returned it.
-own_jobs: ContextVar[dict[str, bool] | None] = ContextVar("pg_queen_own_jobs", default=None)
+# Those of the current handler.
+own_jobs: ContextVar[Sequence[Any]] = ContextVar("pg_queen_own_jobs", default=())
 
 
 def note_sent(result: T) -> T:
     if own := own_jobs.get():
-        for value in result if isinstance(result, list) else [result]:
-            if isinstance(value, UUID) and str(value) in own:
-                own[str(value)] = True
+        ids = {str(value) for value in (result if isinstance(result, list) else [result]) if isinstance(value, UUID)}
+        for job in own:
+            job._was_sent |= job._id in ids
     return result

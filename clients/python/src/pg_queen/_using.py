@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager
-from functools import partial
+from collections.abc import Callable
+from contextlib import AbstractContextManager, closing
 from typing import Any, TypeAlias
 
 import psycopg
 
-from . import _django, _sqlalchemy
+from . import _django, _psycopg, _sqlalchemy
 from ._blocks import Blocks
 from ._drivers import (
     Connection,
@@ -43,24 +42,31 @@ class Transaction:
         self.is_borrowed = delivery is not None and not is_connection
         self.using, self.conn, self._delivery = using, using, delivery
         self._session: Any = None
+        self._is_outermost = False
 
-    @asynccontextmanager
-    async def open(self, is_async: bool, is_test: bool) -> AsyncIterator[None]:
-        async with Blocks() as stack:
-            if self.is_borrowed:
-                self.conn = await _borrow(stack, self.using, self._delivery, is_async)
-            lent, needs_commit = self.conn if self.is_borrowed else None, False
+    @property
+    def may_commit(self) -> bool:
+        """Can queen's last statement take the COMMIT along? The drivers that send one regardless would gain nothing."""
+        conn = self.conn
+        if is_django(conn) and not _django.is_proxy(conn):
+            return self._is_outermost and not conn.savepoint_ids and _psycopg.may_commit(conn.connection)
+        return self._is_outermost and _psycopg.may_commit(conn) and conn._num_transactions == 1
 
-            async def commit(error: BaseException | None) -> None:
-                if needs_commit and error is None and not getattr(lent, "_num_transactions", 0):  # psycopg ends these
-                    await called(self.conn.commit, is_async)
+    async def open(self, stack: Blocks, is_async: bool, is_test: bool) -> None:
+        """The transaction ends with the stack."""
+        if self.is_borrowed:
+            self.conn = await _borrow(stack, self.using, self._delivery, is_async)
+        lent, outer = self.conn if self.is_borrowed else None, len(stack)
+        was_open = await self._begin(stack, is_async)
+        self.has_joined, self._is_outermost = was_open and self.conn is not lent, not was_open
 
-            stack.on_exit(commit, is_async=True)
-            was_open = await self._begin(stack, is_async)
-            self.has_joined = was_open and self.conn is not lent
-            # A lender that has begun the transaction, if only with a SET, may close it without a commit.
-            needs_commit = was_open and hasattr(lent, "commit") and not (self.has_joined or is_test)
-            yield
+        async def commit(error: BaseException | None) -> None:
+            if error is None and not getattr(lent, "_num_transactions", 0):  # psycopg ends these
+                await called(self.conn.commit, is_async)
+
+        # A lender that has begun the transaction, if only with a SET, may close it without a commit.
+        if was_open and hasattr(lent, "commit") and not (self.has_joined or is_test):
+            stack.on_exit(commit, is_async=True, depth=outer)
 
     async def _begin(self, stack: Blocks, is_async: bool) -> bool:
         if not (self._delivery and is_of_sqlalchemy(self.conn)):
@@ -85,10 +91,15 @@ class Transaction:
 
     async def call(self, function: Callable[..., Any], is_async: bool) -> Any:
         """A commit() of the function takes effect only with the whole transaction."""
-        with _deferring_commit(self.conn) as conn:
-            value = await called(partial(function, self._session or conn) if self._delivery else function, is_async)
+        conn, members = (_Psycopg2Connection(self.conn), {}) if is_psycopg2(self.conn) else _hide_commit(self.conn)
+        try:
+            value = function(self._session or conn) if self._delivery else function()
+            if is_async and inspect.isawaitable(value):
+                value = await value
             while self._session and self._session.in_transaction():  # version 1.4 ends one savepoint at a time
                 await called(self._session.commit, is_async)
+        finally:
+            members.pop("commit", None)
         return value
 
 
@@ -115,7 +126,7 @@ async def _borrow(stack: Blocks, using: Any, delivery: object, is_async: bool) -
         stack.on_exit(lambda _: using.putconn(conn))
         return conn
     # These are of an Engine, and of the pools of psycopg and asyncpg.
-    lend = next((getattr(using, it) for it in ("connect", "connection", "acquire") if hasattr(using, it)), using)
+    lend = getattr(using, "connect", None) or getattr(using, "connection", None) or getattr(using, "acquire", using)
     if not callable(lend):
         raise TypeError(f"expected a sessionmaker, an Engine, a pool or a function, not a {type(using).__name__}")
     block = lend()
@@ -131,24 +142,19 @@ async def _nothing_async() -> None:
     pass
 
 
-@contextmanager
-def _deferring_commit(conn: Connection) -> Iterator[Connection]:
-    """Hides the method on the object itself, since the function may have that from its closure."""
+def _hide_commit(conn: Connection) -> tuple[Connection, dict[str, Any]]:
+    """On the object itself, since the function may have that from its closure. Also returns where the stand-in is."""
     target = conn
     if is_django(conn):
-        target = _django.connection_named(conn.alias)
+        target = _django.connection_named(conn.alias) if _django.is_proxy(conn) else conn
     elif is_of_sqlalchemy(conn):
         target = _sqlalchemy.synchronous(conn)
-    if is_psycopg2(conn) or not hasattr(target, "commit") or "commit" in vars(target):
-        yield _Psycopg2Connection(conn) if is_psycopg2(conn) else conn
-        return
+    if not hasattr(target, "commit") or "commit" in vars(target):
+        return conn, {}
     is_async = isinstance(target, psycopg.AsyncConnection)
     members: Any = vars(target)
     members["commit"] = _nothing_async if is_async else getattr(target, "flush", lambda: None)
-    try:
-        yield conn
-    finally:
-        members.pop("commit", None)
+    return conn, members
 
 
 class _Psycopg2Connection:

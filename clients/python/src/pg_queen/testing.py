@@ -7,7 +7,6 @@ import json
 import sys
 import uuid
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import nullcontext
 from dataclasses import replace
 from difflib import get_close_matches
 from functools import partial
@@ -20,6 +19,7 @@ from ._codec import DEFAULT, CodecOption, is_envelope
 from ._deliveries import Job, Message
 from ._drivers import Connection, awaitable, blocking, execute, execute_async, nesting
 from ._encoding import Headers, to_name, with_type
+from ._own_commits import OwnCommits
 from ._steps import Test
 from ._threads import LazyEvent, run_now
 from ._worker.handler_lease import HandlerLease
@@ -192,15 +192,19 @@ async def _run_jobs(
             before = count + len(taken_again)
             for handler in handlers:
                 taken = await _take(run, handler)
-                taken_again += [lease for lease in taken if lease.contents[0].id in resting]
-                if leases := [lease for lease in taken if lease.contents[0].id not in resting]:
+                taken_again += [lease for lease in taken if _first_id(lease) in resting]
+                if leases := [lease for lease in taken if _first_id(lease) not in resting]:
                     await _run_task(conn, run, resolve, Task(handler, leases), raise_errors, replay)
                 count += len(leases)
-                resting.update(lease.contents[0].id for lease in leases if not _may_run_again(lease))
+                resting.update(_first_id(lease) for lease in leases if not _may_run_again(lease))
     finally:
         if taken_again:
             await run(_report(taken_again))
     return count
+
+
+def _first_id(lease: HandlerLease) -> str:
+    return lease.taken.get("id") or lease.contents[0].id
 
 
 def _may_run_again(lease: HandlerLease) -> bool:
@@ -306,7 +310,9 @@ def _made_up(queue: str, attempt: int, headers: Headers | None) -> dict[str, Any
         "_id": made_up_id,
         "_idempotency_key": made_up_id,
         "_token": "",
-        "_completing": nullcontext,
+        "_codec": None,
+        "_commits": OwnCommits(),
+        "node": None,
     }
 
 

@@ -1,4 +1,4 @@
-"""Waits that report and take, prepared statements, and threads for instant handlers."""
+"""Waits that report and take, prepared statements, and threads for short handlers."""
 
 import math
 import threading
@@ -9,6 +9,7 @@ import pytest
 from support import PATIENCE, Reports, cut_off, until
 
 import pg_queen
+from pg_queen._worker import width
 from pg_queen._worker.connection import Connection
 from pg_queen._worker.loop import Loop
 
@@ -135,9 +136,42 @@ def test_a_prepared_statement_runs_once_after(table, trouble):
         assert conn.run(f"SELECT count(*) FROM {table}") == "6"
 
 
-def test_handlers_that_block_after_instant_ones_still_run_side_by_side(db, q, jobs, drain, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.runner._INSTANT", math.inf)
-    monkeypatch.setattr("pg_queen._worker.runner._STREAK", 5)
+@pytest.mark.parametrize(
+    ("ended", "seconds", "used", "limit"),
+    [
+        (200, 0.004, 0.010, 1),  # instant handlers
+        (30, 0.180, 0.019, 8),  # ten threads queue for the GIL
+        (35, 0.036, 0.016, 2),  # two nearly fill the processor
+        (40, 0.200, 0.004, math.inf),  # they mostly wait
+        (80, 0.090, 0.080, math.inf),  # they compute without the GIL
+        (5, 0.020, 0.020, math.inf),  # each computes for long
+        (2, 0.001, 0.001, math.inf),  # a trickle
+        (0, 0.020, 0.0, math.inf),  # one blocks
+    ],
+)
+def test_only_short_handlers_that_queue_for_the_gil_get_fewer_threads(ended, seconds, used, limit):
+    assert width.limit_for(ended, seconds, used, width.INTERVAL) == limit
+
+
+def test_a_narrow_worker_runs_handlers_in_turn(db, q, jobs, drain, monkeypatch):
+    narrow, slots, peaks = width.Width(), set(), []
+    narrow.limit, narrow.note_end = 1, lambda task, _: narrow.began_at.pop(task) and False
+    monkeypatch.setattr("pg_queen._worker.runner.Width", lambda: narrow)
+
+    @jobs.work(q.name)
+    def handle(job):
+        slots.add(job)
+        with psycopg.connect():  # other threads get the GIL meanwhile
+            peaks.append(len(slots))
+        slots.remove(job)
+
+    pg_queen.enqueue_many(db, q.name, range(15))
+    drain(concurrency=5)
+    assert peaks == [1] * 15
+
+
+def test_handlers_that_block_after_short_ones_still_run_side_by_side(db, q, jobs, drain, monkeypatch):
+    monkeypatch.setattr(width, "limit_for", lambda ended, *_: 1 if ended else math.inf)
     all_running, arrivals = threading.Barrier(5), []
     jobs.work(q.name)(lambda job: arrivals.append(all_running.wait(PATIENCE)) if job.message else None)
     pg_queen.enqueue_many(db, q.name, [False] * 50 + [True] * 5)

@@ -35,6 +35,14 @@ module Queen
         query(...).first&.values&.first
       end
 
+      # For a statement that returns true or raises.
+      def run(sql, pool)
+        pool.with_connection { |connection| connection.execute(sql, "Queen").clear }
+        true
+      rescue ActiveRecord::StatementInvalid => e
+        raise explain(e.cause) || e
+      end
+
       def transaction(pool, &block)
         pool.with_connection { |connection| connection.transaction(requires_new: true, &block) }
       end

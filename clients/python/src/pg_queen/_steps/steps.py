@@ -14,6 +14,7 @@ from shlex import quote
 from typing import Any, Concatenate, NamedTuple, NoReturn, ParamSpec, TypeAlias, TypeVar
 from uuid import UUID
 
+from .._blocks import Blocks
 from .._calls import Call, listed, only_on
 from .._codec import seal, unseal
 from .._drivers import Connection, execute, execute_async, nesting
@@ -390,7 +391,8 @@ class Steps(Store):
                 raise
 
         is_nested_in_test = self.test and self.test.is_nested(own.conn)
-        async with own.open(is_async, bool(self.test)):
+        async with Blocks() as stack:
+            await own.open(stack, is_async, bool(self.test))
             if own.has_joined and self.run:
                 if not self.test or is_nested_in_test or await run(_TRANSACTION_ID) != self.test.transaction_id:
                     advice = self.framework.own_transaction

@@ -153,10 +153,8 @@ class Connection:
 
     def _await_socket(self, seconds: float) -> None:
         """Each step comes here, so the usual case is kept short."""
-        if 0 < seconds < 3600 and not self.is_sending and hasattr(select, "poll") and (number := self.fileno()) >= 0:
-            poller = select.poll()
-            poller.register(number, select.POLLIN)
-            poller.poll(int(seconds * 1000) + 1)
+        if 0 < seconds < 3600 and not self.is_sending and (number := self.fileno()) >= 0:
+            is_readable(number, seconds)
         else:
             await_sockets([self], seconds)
 
@@ -228,6 +226,14 @@ class _Socket(Protocol):
 
 class _Awaited(_Socket, Protocol):
     is_sending: bool
+
+
+def is_readable(number: int, seconds: float = 0) -> bool:
+    if not hasattr(select, "poll"):
+        return number in select.select([number], [], [], seconds)[0]
+    poller = select.poll()
+    poller.register(number, select.POLLIN)
+    return bool(poller.poll(math.ceil(seconds * 1000)))
 
 
 def await_sockets(sockets: Sequence[_Awaited], seconds: float) -> list[_Awaited]:

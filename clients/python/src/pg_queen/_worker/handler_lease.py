@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from itertools import repeat
 from time import monotonic
 from typing import Any, NamedTuple
@@ -21,7 +19,7 @@ _OFFSET_INTERVAL = 1.0
 
 
 class Content(NamedTuple):
-    """A message as the server sent it. It is decoded where its handler runs, so that a failure stays its own."""
+    """A log's message as the server sent it. It is decoded where its handler runs, so that a failure stays its own."""
 
     id: str
     idempotency_key: str | None
@@ -32,8 +30,6 @@ class Content(NamedTuple):
 
 def _contents(taken: Taken) -> list[Content]:
     get: Callable[[str], Any] = taken.get
-    if "id" in taken:
-        return [Content(taken["id"], get("idempotency_key"), get("message"), get("payload"), get("headers"))]
     arrays = get("idempotency_keys"), get("messages"), get("payloads"), get("headers")
     return list(map(Content, taken["ids"], *(array or repeat(None) for array in arrays)))
 
@@ -45,6 +41,8 @@ class HandlerLease(Lease):
     steps: Steps | None = None
     """Most jobs have none, so open_steps makes them on demand."""
 
+    contents: Sequence[Content] = ()
+    size = 1
     done = 0
     """How many messages of a log are done. The outcome is that of the next one."""
     singly_until = 0
@@ -58,31 +56,28 @@ class HandlerLease(Lease):
     """The server has given that as the reason for the loss."""
     has_run_out = False
     """No heartbeat came in time. The server may still honour it, if nobody else has taken the message."""
-    is_touched = False
-    """The handler's own transaction has completed some of it, and may still hold its lock."""
-    ended_at = -math.inf
-    """When that transaction completed all of it. Infinite while its statement runs."""
     _recorded = 0
     _recorded_at = 0.0
 
     def __init__(self, handler: Handler, taken: Taken, node: int | None = None) -> None:
         super().__init__(taken)
         self.handler, self.node = handler, node
-        self.contents = _contents(taken)
         self.subject: object = taken.get("id") or (handler, taken["partition"])
         """Equal for leases that must not run beside each other."""
+        if "ids" in taken:
+            self.contents, self.size = _contents(taken), len(taken["ids"])
         self.commits = OwnCommits(taken.get("server_run"))
         self.cancelled = LazyEvent()
 
     @property
     def offset(self) -> int:
-        return self.taken["offset"] + min(self.done, len(self.contents) - 1)
+        return self.taken["offset"] + min(self.done, self.size - 1)
 
     @property
     def is_ended(self) -> bool:
         """If so, it is no surprise that the lease is gone. A later heartbeat that succeeds proves a rollback."""
         is_suspended = self.steps and (self.steps.waits_in_progress or self.steps.end)
-        return self.ended_at > self.extended_at or bool(is_suspended)
+        return self.commits.ended_at > self.extended_at or bool(is_suspended)
 
     def open_steps(self) -> Steps:
         handler, taken = self.handler, self.taken
@@ -94,34 +89,22 @@ class HandlerLease(Lease):
         steps: Steps = vars(self).setdefault("steps", new)  # two threads of a handler may come here at once
         return steps
 
-    @contextmanager
-    def touching(self) -> Iterator[None]:
-        self.is_touched = True
-        yield
-
-    @contextmanager
-    def ending(self) -> Iterator[None]:
-        self.is_touched, self.ended_at = True, math.inf
-        try:
-            yield
-        finally:
-            self.ended_at = monotonic()
-
     def renew(self, sent_at: float, lease_ms: int) -> None:
         """The last tenth of what is left is the handler's time to stop. The call may have slept before its take."""
         now = monotonic()
         self.expires_at = now + (sent_at + lease_ms / 1000 - now) * 0.9
 
     def report(self, outcome: Outcome) -> Report:
-        report = self.new_report(outcome.kind)
-        if self.handler.group is not None and outcome.kind != "complete":
+        kind, text, delay, _, _ = outcome
+        report = self.new_report(kind)
+        if kind != "complete" and self.contents:
             report["offset"] = self.offset
         if committed := self.commits.to_json():  # after the offset, which a running handler may advance
             report["committed"] = committed
-        if outcome.text is not None:
-            report["result" if outcome.kind == "complete" else "error"] = outcome.text
-        if outcome.delay is not None:
-            report["delay"] = round(float(outcome.delay), 6)
+        if text is not None:
+            report["result" if kind == "complete" else "error"] = text
+        if delay is not None:
+            report["delay"] = round(float(delay), 6)
         self.add_run_time(report)
         return report
 

@@ -12,14 +12,14 @@ import math
 import time
 import traceback
 import types
-from collections.abc import Awaitable, Callable, Coroutine, Generator
-from contextlib import ExitStack, nullcontext
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import lru_cache, partial
 from typing import Any, TypeAlias, TypeVar
 
 from .. import _calls, _tracing
-from .._app import Handler
-from .._codec import DEFAULT, defaulting_to, seal, unseal
+from .._app import Handler, Middleware
+from .._codec import DEFAULT, defaulting_to, is_envelope, seal, unseal
 from .._deliveries import Delivery, Job, Message
 from .._encoding import to_json
 from .._json import from_json
@@ -28,7 +28,7 @@ from .._running import own_jobs
 from .._steps import Steps, Suspended, supervise
 from .._verdicts import Fail, Postpone, Retry
 from ..errors import DecodeError, EncodeError, Error, Lost, describe, storable, warn
-from .handler_lease import Content, HandlerLease
+from .handler_lease import HandlerLease
 from .leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING, Outcome
 from .logbook import log, take_reported_mark
 from .task import Task
@@ -43,7 +43,7 @@ _LONGEST_TURN = 1.0
 _LONGEST_REASON = 100_000
 _LARGEST_RESULT = 64 << 20
 
-_UNWRAPPED = nullcontext()  # an ExitStack is slow to make
+_UNWRAPPED = nullcontext()
 _ENDS = {"waiting": WAITING, "lost": STEP_LOST, "stopped": STOPPED}
 
 
@@ -85,10 +85,10 @@ class _Undeliverable(Exception):
         self.outcome = outcome
 
 
-def _message(handler: Handler, content: Content) -> Any:
-    stored = handler.parse(content.message or "null") if content.payload is None else base64.b64decode(content.payload)
+def _message(handler: Handler, text: str | None, payload: str | None) -> Any:
+    stored = handler.parse(text or "null") if payload is None else base64.b64decode(payload)
     try:
-        message = unseal(handler.codec, stored, handler.parse)
+        message = unseal(handler.codec, stored, handler.parse) if is_envelope(stored) else stored
     except (Retry, Postpone) as verdict:
         raise _Undeliverable(_failure(verdict)) from None
     except DecodeError as error:
@@ -101,8 +101,8 @@ def _message(handler: Handler, content: Content) -> Any:
         if message is stored:
             raise
         # A validator's error quotes the values that the codec is there to keep from the server.
-        text = f"cannot decode the message: {type(error).__name__}; the worker's log has the details"
-        raise _Undeliverable(_unreadable(handler, text, error)) from None
+        reason = f"cannot decode the message: {type(error).__name__}; the worker's log has the details"
+        raise _Undeliverable(_unreadable(handler, reason, error)) from None
 
 
 def _unreadable(handler: Handler, text: str, error: Exception) -> Outcome:
@@ -116,17 +116,17 @@ def _count_anew(lease: HandlerLease, job: Job[Any]) -> None:
 
 
 def _job(lease: HandlerLease, is_stopping: Callable[[], bool]) -> Job[Any]:
-    """Each job comes here, and ** would double the cost of a constructor."""
-    handler, taken, [content] = lease.handler, lease.taken, lease.contents
-    message, headers = _message(handler, content), from_json(content.headers) if content.headers else {}
-    headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
+    """Each job comes here, and keywords would triple the cost of the constructor."""
+    handler, taken = lease.handler, lease.taken
+    message, headers = _message(handler, taken.get("message"), taken.get("payload")), {}
+    if "headers" in taken:
+        headers = from_json(taken["headers"])
+        headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
     lease.is_stopping = is_stopping
     job: Job[Any] = Job(
-        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], node=lease.node,
-        _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=taken["lease"],
-        _cancelled=lease.cancelled, _completing=lease.ending, _codec=handler.codec, _commits=lease.commits,
-        priority=taken["priority"], is_last_attempt="is_last" in taken, _open_steps=lease.open_steps,
-        _on_progress=None if lease.test else lease.set_progress,
+        handler.queue, message, headers, taken["attempt"], lease.node, taken["id"],
+        taken.get("idempotency_key") or taken["id"], taken["lease"], lease.cancelled, handler.codec, lease.commits,
+        taken["priority"], "is_last" in taken, lease.open_steps, None if lease.test else lease.set_progress,
     )
     if job.attempt > 1:
         job._steps.on_reset = partial(_count_anew, lease, job)
@@ -137,40 +137,48 @@ def _job(lease: HandlerLease, is_stopping: Callable[[], bool]) -> Job[Any]:
 
 def _log_message(lease: HandlerLease, index: int) -> Message[Any]:
     handler, taken, content = lease.handler, lease.taken, lease.contents[index]
-    message, headers = _message(handler, content), from_json(content.headers) if content.headers else {}
+    message = _message(handler, content.message, content.payload)
+    headers = from_json(content.headers) if content.headers else {}
     return Message(
         queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], _cancelled=lease.cancelled,
         node=lease.node, _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=taken["lease"],
-        _completing=lease.ending if index == len(lease.contents) - 1 else lease.touching, _codec=handler.codec,
+        _is_last=index == lease.size - 1, _codec=handler.codec,
         _commits=lease.commits, group=taken["group"], partition=taken["partition"], offset=taken["offset"] + index,
     )
 
 
-def _wrap(wrappers: ExitStack, handler: Handler, deliveries: list[Delivery[Any]]) -> None:
+def _span(deliveries: Sequence[Delivery[Any]]) -> AbstractContextManager[None]:
+    return _tracing.span(deliveries, no_error=(Postpone, Suspended))
+
+
+@contextmanager
+def _nested(wrappers: Sequence[Middleware], deliveries: Sequence[Delivery[Any]]) -> Iterator[None]:
+    """An ExitStack costs as much as a short handler."""
+    outer, *inner = wrappers
+    with outer(deliveries), _nested(inner, deliveries) if len(inner) > 1 else inner[0](deliveries):
+        yield
+
+
+def _wrapper(handler: Handler, deliveries: Sequence[Delivery[Any]]) -> AbstractContextManager[Any]:
+    wrappers = [_span, *handler.middleware] if _tracing.is_tracing() else handler.middleware
     if handler.own_codec is not DEFAULT:
-        wrappers.enter_context(defaulting_to(handler.own_codec))
-    if _tracing.is_tracing():
-        wrappers.enter_context(_tracing.span(deliveries, no_error=(Postpone, Suspended)))
-    for middleware in handler.middleware:
-        wrappers.enter_context(middleware(deliveries))
+        wrappers = [lambda _: defaulting_to(handler.own_codec), *wrappers]
+    return _UNWRAPPED if not wrappers else _nested(wrappers, deliveries) if wrappers[1:] else wrappers[0](deliveries)
 
 
-async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -> tuple[Any, BaseException | None]:
+async def _call(task: Task, deliveries: Sequence[Delivery[Any]], resolve: Resolve) -> tuple[Any, BaseException | None]:
     """Returns the handler's result, or its exception."""
     handler, result = task.handler, None
     try:
-        is_wrapped = handler.middleware or handler.own_codec is not DEFAULT or _tracing.is_tracing()
-        with ExitStack() if is_wrapped else _UNWRAPPED as wrappers:
-            if wrappers:
-                _wrap(wrappers, handler, deliveries)
+        with _wrapper(handler, deliveries):
             value = handler.function(deliveries[0] if handler.batch_size is None else list(deliveries))
-            if value is not None and inspect.isawaitable(value):
-                value = await resolve(supervise(value, [it._steps for it in deliveries if isinstance(it, Job)]))
-            result = value
-            # Until a generator or a map is read, its work is not done.
-            if handler.batch_size is not None and isinstance(result, (tuple, Generator, map)):
-                result = list(result)
-            if result is not None:
+            if value is not None:
+                if inspect.isawaitable(value):
+                    value = await resolve(supervise(value, [it._steps for it in deliveries if isinstance(it, Job)]))
+                result = value
+                # Until a generator or a map is read, its work is not done.
+                if handler.batch_size is not None and isinstance(result, (tuple, Generator, map)):
+                    result = list(result)
                 _check_result(handler, result)
             if handler.group is not None:
                 await _confirm_acks(task, resolve is awaited)
@@ -259,7 +267,7 @@ def _may_start(lease: HandlerLease) -> bool:
 
 async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> None:
     leases: list[HandlerLease] = []
-    jobs: list[Delivery[Any]] = []
+    jobs: list[Job[Any]] = []
     now = time.monotonic()
     task.deadline = now + task.time_limit
     for lease in task.leases:
@@ -274,23 +282,16 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
             lease.outcome = _undecodable(lease.handler, undecodable)
     if not jobs:
         return
-    own_jobs.set(was_sent := {job._id: False for job in jobs})
+    own_jobs.set(jobs)
     result, error = await _call(task, jobs, resolve)
-    own_jobs.set(None)
-    if True in was_sent.values() and any(was_sent[it.taken["id"]] and not it.is_touched for it in leases):
-        _warn_of_own_duplicate(task.handler.queue)
-    results: list[Any] = [None] * len(jobs)
-    if task.handler.batch_size is None:
-        results[0] = result
-    elif isinstance(result, BaseException):
-        error = result
-    elif isinstance(result, list) and len(result) == len(jobs):
-        results = result
-    elif isinstance(result, list):
-        error = ValueError(f"the handler returned {len(result)} results for {len(jobs)} jobs")
+    results = [result]
+    if task.handler.batch_size is not None:
+        results, error = _results_of_batch(result, error, len(jobs))
     failure = None if error is None else _failure(error)
     for index, lease in enumerate(leases):
         value = results[index]
+        if jobs[index]._was_sent and not lease.commits.is_touched:
+            _warn_of_own_duplicate(task.handler.queue)
         steps, raised = lease.steps, error or (value if isinstance(value, BaseException) else None)
         if steps and steps.end:
             lease.outcome = _ENDS[steps.end]
@@ -304,6 +305,14 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
             lease.outcome, failure = failure, failure._replace(is_reported=True)  # one exception is one event
         else:
             lease.outcome = _failure(verdict)
+
+
+def _results_of_batch(result: object, error: BaseException | None, jobs: int) -> tuple[list[Any], BaseException | None]:
+    if isinstance(result, list) and len(result) == jobs:
+        return result, error
+    if isinstance(result, list):
+        error = ValueError(f"the handler returned {len(result)} results for {jobs} jobs")
+    return [None] * jobs, result if isinstance(result, BaseException) else error
 
 
 async def _warn_of_skipped_wait(lease: HandlerLease, steps: Steps, is_async: bool) -> None:
@@ -322,7 +331,7 @@ def _next_messages(lease: HandlerLease, most: int) -> list[Delivery[Any]]:
     messages: list[Delivery[Any]] = []
     lease.is_started = True
     try:
-        for index in range(lease.done, min(lease.done + most, len(lease.contents))):
+        for index in range(lease.done, min(lease.done + most, lease.size)):
             messages.append(_log_message(lease, index))
     except Exception as undecodable:
         if not messages:
@@ -381,10 +390,10 @@ async def _call_together(
             lease.outcome = lease.outcome or task.cut_short(lease)
         elif error is None:
             lease.done += share
-            if lease.done == len(lease.contents):
+            if lease.done == lease.size:
                 lease.outcome = COMPLETED
         else:
-            lease.ended_at = -math.inf
+            lease.commits.ended_at = -math.inf
         lease.is_started = False  # what happens in a later call is not its fault
     return len(shares), error
 
@@ -394,12 +403,12 @@ async def _handle_messages(
 ) -> Outcome:
     time_limit, handler = task.time_limit, task.handler
     of_first_message = (Retry, Postpone, Lost) if handler.max_partitions == 1 else (Lost,)
-    while lease.done < len(lease.contents):
+    while lease.done < lease.size:
         is_searching = lease.done < lease.singly_until
         if not _may_start(lease) or is_stopping() or (lease.done and not is_searching and time.monotonic() > turn_ends):
             return UNSTARTED
         task.deadline = time.monotonic() + time_limit
-        task.call_size = min(1 if is_searching else handler.batch_size or 1, len(lease.contents) - lease.done)
+        task.call_size = min(1 if is_searching else handler.batch_size or 1, lease.size - lease.done)
         messages = _next_messages(lease, task.call_size)
         if lease.outcome:
             return lease.outcome
@@ -415,5 +424,5 @@ async def _handle_messages(
             if not isinstance(error, (Retry, Postpone)):
                 log.warning("the batch from %s has failed, and is tried one message at a time", lease, exc_info=error)
             lease.singly_until = lease.done + len(messages)
-            lease.ended_at = -math.inf
+            lease.commits.ended_at = -math.inf
     return COMPLETED

@@ -36,7 +36,7 @@ _PROMPT_CALL = 0.002
 # Handlers that began together tend to end together, and then share a call.
 GATHERING = 0.001
 # A full worker looks again after this time, so the handlers that end before it need not wake its thread.
-FIRST_NAP = 0.005
+_FIRST_NAP = 0.02
 # The characters of results and errors in one call. More could take longer than its deadline, each time.
 _LARGEST_CALL = 8 << 20
 # Longer than it takes to give up on a statement and on several hosts.
@@ -122,8 +122,9 @@ class Loop(ABC, Generic[L]):
 
     def note_room(self, seconds: float) -> None:
         """There is new room, which is worth a call within that time if messages are waiting."""
-        self._room_at = min(self._room_at, monotonic() + seconds)
-        if self.more:
+        if (moment := monotonic() + seconds) < self._room_at:
+            self._room_at = moment
+        if self.more and moment < self.due_at:
             self.hurry(seconds)
 
     def hold(self, lease: L, sent_at: float) -> None:
@@ -224,7 +225,7 @@ class Loop(ABC, Generic[L]):
     def rest(self, seconds: float, heeds_due: bool = True) -> None:
         assert self.bell
         until = monotonic() + seconds
-        self._sleeps_until = min(until, monotonic() + FIRST_NAP) if self.more else until
+        self._sleeps_until = min(until, monotonic() + _FIRST_NAP) if self.more else until
         while not self.is_over and monotonic() < (end := min(until, self.due_at if heeds_due else inf)):
             self.bell.wait(min(end, self._sleeps_until) - monotonic())
             self._sleeps_until = until

@@ -65,7 +65,7 @@ class Prefetched:
         if any(lines):
             self._lines[handler] = lines
         for lease in batch:
-            self._size -= len(lease.contents)
+            self._size -= lease.size
         self._popped_at.append(monotonic())
         return batch
 
@@ -83,7 +83,7 @@ class Prefetched:
         removed: list[HandlerLease] = []
         for handler in list(self._lines if handlers is None else handlers):
             for lease in chain(*self._lines.pop(handler, ())):
-                self._size -= len(lease.contents)
+                self._size -= lease.size
                 if condition(lease):
                     removed.append(lease)
                 else:
@@ -94,7 +94,7 @@ class Prefetched:
         if lease.handler not in self._lines:
             self._lines[lease.handler] = [deque() for _ in _RANKS]
         self._lines[lease.handler][_RANKS[lease.taken.get("priority", "medium")]].append(lease)
-        self._size += len(lease.contents)
+        self._size += lease.size
 
 
 def _pop_batch(handler: Handler, lines: list[deque[HandlerLease]]) -> list[HandlerLease]:
@@ -102,13 +102,13 @@ def _pop_batch(handler: Handler, lines: list[deque[HandlerLease]]) -> list[Handl
     batch = [next(filter(None, lines)).popleft()]
     if handler.leases_per_task == 1:
         return batch
-    room = (handler.batch_size or 1) - len(batch[0].contents)
+    room = (handler.batch_size or 1) - batch[0].size
     for line in lines:
         of_other_nodes = []
-        while line and len(batch) < handler.leases_per_task and len(line[0].contents) <= room:
+        while line and len(batch) < handler.leases_per_task and line[0].size <= room:
             if (lease := line.popleft()).node == batch[0].node:
                 batch.append(lease)
-                room -= len(lease.contents)
+                room -= lease.size
             else:
                 of_other_nodes.append(lease)
         line.extendleft(reversed(of_other_nodes))

@@ -7,7 +7,6 @@ import contextvars
 import math
 import sys
 import threading
-import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import nullcontext, suppress
@@ -21,15 +20,13 @@ from .._app import Handler
 from .._threads import join_thread, run_now, start_thread
 from .handling import Resolve, awaited, handle
 from .logbook import log
+from .slots import Slots
 from .task import Task
+from .width import Width
 
 T = TypeVar("T")
 
 _THREADS_END_WITHIN = 1.0
-
-# A handler that takes less is over before another thread has woken up. After so many in a row, none is woken.
-_INSTANT = 0.00025
-_STREAK = 50
 
 _task_of_thread: contextvars.ContextVar[Task | None] = contextvars.ContextVar("pg_queen_task", default=None)
 
@@ -56,12 +53,6 @@ def timeout_error() -> str | None:
     return task.cut_short(task.leases[0]).text
 
 
-def stack_of(task: Task) -> str:
-    """Shows where a plain handler is stuck."""
-    frame = sys._current_frames().get(task.thread)
-    return "".join(traceback.format_stack(frame, 50)) if frame else ""
-
-
 def _inherited_context() -> contextvars.Context:
     """Leaves out asgiref's locals, in which Django keeps what only one thread may use, such as cache clients."""
     context = contextvars.Context()
@@ -82,9 +73,9 @@ class Runner:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop | None,
-        on_finish: Callable[[Task], None],
+        slots: Slots,
         is_stopping: Callable[[], bool],
-        on_streak: Callable[[], None],
+        on_review: Callable[[], None],
     ) -> None:
         self.loop_users: frozenset[Handler] = frozenset()
         """The handlers that have used the event loop, which includes async ones that look plain."""
@@ -94,14 +85,14 @@ class Runner:
         self._loop_lock = threading.Lock()
         self._end_loop: Callable[[], object] | None = None
         self._loop_thread: threading.Thread | None = None
-        self._on_finish = on_finish
+        self._slots = slots
         self._is_stopping = is_stopping
-        self._on_streak = on_streak
+        self._on_review = on_review
         self._context = _inherited_context()
         self._queued: deque[Task] = deque()
         self._calls: SimpleQueue[bool] = SimpleQueue()  # each wakes an idle thread; false ends it
-        self._is_calling = self._is_watched = False
-        self._streak = self._seen_streak = 0
+        self._is_calling = False
+        self._width = Width()
         self._threads: list[threading.Thread] = []
         self._coroutines: set[asyncio.Task[None]] = set()  # the loop itself keeps only weak references
         self._unstarted: dict[Task, bool] = {}  # the thread that pops a task decides whether it runs
@@ -126,12 +117,14 @@ class Runner:
     def has_unstarted(self) -> bool:
         return bool(self._queued or self._unstarted)
 
-    def watch_streak(self) -> bool:
-        """Lets one thread run instant handlers in a row. If it says so, call it again soon, in case one blocks."""
-        self._is_watched = _STREAK <= self._streak != self._seen_streak and not self._queued
-        self._seen_streak = self._streak
-        self._call_thread()
-        return self._is_watched
+    def review_width(self) -> float:
+        """Returns when to call it again, unless on_review asks before."""
+        if self._width.review_at <= monotonic():
+            self._width.review()
+            self._call_thread()
+            if self._slots.room:
+                self._slots.offer_room()
+        return self._width.review_at
 
     def ping(self) -> None:
         if self._loop and self.loop_users and self.pinged_at == math.inf:
@@ -167,14 +160,14 @@ class Runner:
 
     def _call_thread(self) -> None:
         """Each thread wakes the next, so short handlers cost no switch of threads."""
-        if self._queued and not self._is_calling:
+        if self._queued and not self._is_calling and len(self._width.began_at) < self._width.limit:
             self._is_calling = True
             self._calls.put(True)
 
     def _serve(self) -> None:
         while self._calls.get():
             self._is_calling = False
-            while self._queued and self._run_next():
+            while self._queued and len(self._width.began_at) < self._width.limit and self._run_next():
                 pass
         _django.close_connections()
 
@@ -183,19 +176,21 @@ class Runner:
             task = self._queued.popleft()
         except IndexError:
             return False
-        if not (self._is_watched and self._streak):
-            self._call_thread()
-        task.thread, began_at = threading.get_ident(), monotonic()
+        task.thread = threading.get_ident()
+        self._width.began_at[task] = began_at = monotonic()
+        self._call_thread()
         context = self._context.copy()
         context.run(_task_of_thread.set, task)
         try:
             context.run(run_now, self._handle(task, self._resolve_on_loop))
         except BaseException:
             log.exception("could not handle %s", task.leases[0])
-        self._streak = self._streak + 1 if monotonic() - began_at < _INSTANT else 0
-        self._on_finish(task)
-        if not self._is_watched and self._streak and self._streak % _STREAK == 0 and len(self._threads) > 1:
-            self._on_streak()
+        self._slots.finish(task)
+        if self._width.note_end(task, began_at):
+            self._on_review()
+        # The tasks that wait for this thread share its call. If one of them blocks, the review offers the room.
+        if not self._queued or self._width.limit == math.inf or self._slots.prefetched.limit:
+            self._slots.offer_room()
         return True
 
     async def _resolve_on_loop(self, awaitable: Awaitable[Any]) -> Any:
@@ -222,7 +217,8 @@ class Runner:
         task.cancel = None
         if not coroutine.cancelled() and (error := coroutine.exception()):
             log.error("could not handle %s", task.leases[0], exc_info=error)
-        self._on_finish(task)
+        self._slots.finish(task)
+        self._slots.offer_room()
 
     def _get_loop(self) -> asyncio.AbstractEventLoop:
         with self._loop_lock:

@@ -22,6 +22,7 @@ from .step_pool import StepPool
 from .waker import Waker
 
 _LEASE_LOST = "QN001"
+_DONE = {"status": "done"}
 
 
 class Shared(Protocol):
@@ -186,6 +187,8 @@ class ServerLoop(Loop[HandlerLease]):
             super().finish(lease)
 
     def hear(self, lease: HandlerLease, report: Report, answer: Answer) -> None:
+        if answer == _DONE and report["outcome"] != "extend":
+            return
         log, status = self.shared.log, answer["status"]
         if "error" in answer and status != "locked":
             if status == "lost" and answer["sqlstate"] == _LEASE_LOST:
@@ -202,7 +205,7 @@ class ServerLoop(Loop[HandlerLease]):
             log.error("%s was stopped in its only attempt, and is a dead letter", lease)
 
     def _hear_of_heartbeat(self, lease: HandlerLease, status: str) -> None:
-        if status == "locked" and lease.is_touched:  # nobody can take what the handler's own transaction has locked
+        if status == "locked" and lease.commits.is_touched:  # nobody can take what the handler has locked
             lease.renew(self.sent_at, lease.taken["lease_ms"])
         elif status == "locked" and lease.asks == "now":  # it would keep a slot from the others
             self.shared.slots.give_way(lease)

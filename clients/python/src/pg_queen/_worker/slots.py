@@ -15,9 +15,9 @@ from .._verdicts import Retry
 from ..errors import Lost, storable
 from .handler_lease import HandlerLease
 from .leases import RUN_OUT, STEP_LOST, UNSTARTED, WAITING, Outcome
+from .logbook import log
 from .loop import GATHERING
 from .prefetched import Prefetched
-from .runner import stack_of
 from .task import Task, batches_of
 
 # For a handler to notice that it should stop.
@@ -45,7 +45,7 @@ class _Owner(Protocol):
 
 
 class Slots:
-    def __init__(self, concurrency: int, prefetch: int, log: logging.Logger, owner: _Owner) -> None:
+    def __init__(self, concurrency: int, prefetch: int, logbook: logging.Logger, owner: _Owner) -> None:
         self.lock = threading.RLock()
         self.received = 0
         self.watch_at = math.inf
@@ -56,7 +56,7 @@ class Slots:
         self.overdue: set[Task] = set()
         """Those that have lost their slots, but go on."""
         self._concurrency = concurrency
-        self._log = log
+        self._log = logbook
         self._owner = owner
         self._subjects: dict[object, Task] = {}  # of all handlers that have not returned
         self._used: defaultdict[Handler, int] = defaultdict(int)  # by running and waiting tasks
@@ -117,12 +117,13 @@ class Slots:
                 if self._owner.takes_no_more or (self._has_losses and task.is_lost):
                     self._withdraw(task, UNSTARTED)
                 elif earlier and earlier in self.overdue:
-                    reason = f"an earlier handler was told to stop, but is still running\n{stack_of(earlier)}"
+                    reason = f"an earlier handler was told to stop, but is still running\n{earlier.stack()}"
                     self._withdraw(task, Outcome("requeue", storable(reason.rstrip()), _PUT_OFF))
                 elif not earlier and self._may_start(task, now):
                     self._begin(task)
                     admitted.append(task)
-                    watch_at = min(watch_at, now + task.time_limit)
+                    if task.time_limit < _WATCH_INTERVAL:
+                        watch_at = min(watch_at, now + task.time_limit)
                 else:
                     self.waiting.append(task)
             if candidates and watch_at < self.watch_at:
@@ -132,18 +133,24 @@ class Slots:
                 self._owner.run_tasks(admitted)
 
     def finish(self, task: Task) -> None:
-        """Its handler has returned, or will never start."""
+        """Its handler has returned, or will never start. offer_room must follow, but can serve several tasks."""
         with self.lock:
             self._conclude(task)
             if task in self.running:
                 self._free(task)
-            self.overdue.discard(task)
+            else:
+                self.overdue.discard(task)
             for lease in task.leases:
                 if self._subjects.get(lease.subject) is task:
                     del self._subjects[lease.subject]
             if self.waiting or self.prefetched:
                 self.admit()
-        self._offer_room()  # without the lock, which the loop that it wakes needs next
+
+    def offer_room(self) -> None:
+        if self.prefetched.limit and not self.room:
+            self._owner.note_room(self.prefetched.refill_in)
+        else:
+            self._owner.note_room(GATHERING if self.running else 0)
 
     def give_up(self) -> None:
         """Tells all handlers to stop, and gives their messages back after the grace."""
@@ -153,7 +160,7 @@ class Slots:
                 for task in self.running:
                     task.interrupt(task.leases)
                 for task in self.overdue:
-                    self._conclude(task, stack_of(task))
+                    self._conclude(task, task.stack())
                 self.watch_at = 0
 
     def note_loss(self, lease: HandlerLease) -> None:
@@ -179,7 +186,7 @@ class Slots:
             self.admit()
             if self._has_losses:
                 self._has_losses = False
-                self._offer_room()
+                self.offer_room()
 
     def log_failure(self, lease: HandlerLease, outcome: Outcome) -> None:
         """Error trackers make an event of each record with the level ERROR, and group them by its exception."""
@@ -225,7 +232,7 @@ class Slots:
             self._log.warning("the handler of %s has not stopped; its slot goes to other work", task.leases[0])
         # A partition stays with its handler, or another worker would run its next message beside it.
         if task.handler.group is None or task.is_lost or self._is_giving_up:
-            self._conclude(task, stack_of(task))
+            self._conclude(task, task.stack())
         else:
             for lease in task.leases:
                 if lease.outcome or not lease.is_started:  # it is not in the call that hangs
@@ -233,13 +240,7 @@ class Slots:
                     self._subjects.pop(lease.subject, None)
         self._free(task)
         self.overdue.add(task)
-        self._offer_room()
-
-    def _offer_room(self) -> None:
-        if self.prefetched.limit and not self.room:
-            self._owner.note_room(self.prefetched.refill_in)
-        else:
-            self._owner.note_room(GATHERING if self.running else 0)
+        self.offer_room()
 
     def _give_slots(self, leases: list[HandlerLease]) -> None:
         batches: dict[tuple[Handler, Task | None], list[HandlerLease]] = {}  # with the task that they have to wait for
@@ -275,12 +276,15 @@ class Slots:
 
     def _may_start(self, task: Task, now: float) -> bool:
         # A node knows nothing of the others' tasks, and one that answers late brings tasks for slots that are gone.
-        first = task.leases[0]
-        if self.running and "alone_ms" in first.taken and now < first.received_at + first.taken["alone_ms"] / 1000:
+        first, handler = task.leases[0], task.handler
+        if "alone_ms" in first.taken and self.running and now < first.received_at + first.taken["alone_ms"] / 1000:
             return False
-        if len(self.running) >= self._concurrency or self._running_of[task.handler] == task.handler.concurrency:
+        if len(self.running) >= self._concurrency or self._running_of[handler] == handler.concurrency:
             return False
-        return not [lease for lease in task.leases if not (lease.is_lost or lease.may_start())]  # all ask at once
+        may_start = True
+        for lease in task.leases:  # all ask at once
+            may_start &= lease.is_lost or lease.may_start()
+        return may_start
 
     def _begin(self, task: Task) -> None:
         self.running.add(task)
@@ -316,5 +320,5 @@ class Slots:
         lease.loop.finish(lease)
         if outcome.kind in ("fail", "retry") and outcome is not STEP_LOST:
             self.log_failure(lease, outcome)
-        else:
+        elif log.isEnabledFor(logging.DEBUG):
             self._log.debug("%s has ended: %s", lease, outcome.kind)

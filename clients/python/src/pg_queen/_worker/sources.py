@@ -49,7 +49,7 @@ class Source:
 
     def note_end(self, lease: HandlerLease) -> None:
         """For a log."""
-        managed = lease.done if lease.done < len(lease.contents) else self.per_lease
+        managed = lease.done if lease.done < lease.size else self.per_lease
         self.per_lease = min(max(2 * managed, 2), _MESSAGES_PER_LEASE)
         if self.handler.max_partitions > 1 and lease.done < lease.singly_until:
             self.suspects[lease.taken["partition"]] = lease.taken["offset"] + lease.singly_until

@@ -23,12 +23,12 @@ from ..errors import Error, NotAllowed, Outdated
 from . import health
 from .bell import Bell
 from .cluster import FOLLOW_INTERVAL, Nodes
-from .loop import FIRST_NAP
 from .protocol import pace_option
 from .runner import Runner
 from .server import ServerLoop
 from .slots import Slots
 from .task import Task
+from .width import INTERVAL
 
 # After the stop timeout, for the handlers' grace and for recording the outcomes.
 _RECORDING_TIME = 6.0
@@ -44,9 +44,6 @@ _STUCK = "the event loop of the async handlers is blocked"
 
 # Between two looks at a blocked event loop, or at a worker that is stopping.
 _LOOK_INTERVAL = 0.1
-
-# How long a handler that blocks, after a streak of instant ones, can hold up the tasks behind it.
-_STREAK_INTERVAL = 0.02
 
 
 class Supervisor:
@@ -77,7 +74,7 @@ class Supervisor:
         self._nodes = Nodes(self, conninfo, self._launch) if cluster else None
         self.loops = [] if cluster else [ServerLoop(self, conninfo)]
         self._threads: list[threading.Thread] = []
-        self._runner = Runner(event_loop, self.slots.finish, lambda: self.takes_no_more, self.wake)
+        self._runner = Runner(event_loop, self.slots, lambda: self.takes_no_more, self.wake)
         self._stop_timeout = stop_timeout
         self._on_started = on_started
         self._is_announced = self._is_quiet = self._is_winding_down = False
@@ -109,7 +106,7 @@ class Supervisor:
 
     def note_room(self, seconds: float) -> None:
         if self._runner.has_unstarted:  # they are about to run, and if they are as short, all share a call
-            seconds = max(seconds, FIRST_NAP)
+            seconds = max(seconds, INTERVAL)
         is_due = self.is_stopping or (self.burst and self.slots.is_empty)
         for loop in self.loops:
             if is_due:
@@ -216,8 +213,7 @@ class Supervisor:
                     count = len(self.slots.overdue)
                     self.fail(Error(f"{count} handlers are still running after they were told to stop"))
             self._runner.ping()
-        if self._runner.watch_streak():
-            self._is_due(monotonic() + _STREAK_INTERVAL)
+        self._wake_at = min(self._wake_at, self._runner.review_width())
         self._watch_event_loop()
         return not (self.is_stopping and self._wind_down())
 
@@ -243,6 +239,7 @@ class Supervisor:
         self.slots.give_back(self.paused)
         for task in self._runner.recall():
             self.slots.finish(task)
+            self.slots.offer_room()
         if self.paused != before:
             self._tell_loops()
         self._is_due(monotonic() + _LOOK_INTERVAL)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import math
+import sys
+import traceback
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from time import monotonic
 
 from .._app import Handler
@@ -13,10 +14,7 @@ from .handler_lease import HandlerLease
 from .leases import INTERRUPTED, RUN_OUT, UNSTARTED, Outcome
 
 
-@dataclass(eq=False, slots=True)
 class Task:
-    handler: Handler
-    leases: list[HandlerLease]
     cancel: Callable[[], object] | None = None
     """Cancels the coroutine of an async handler."""
     deadline: float = math.inf
@@ -26,10 +24,10 @@ class Task:
     """The id of the thread of a plain handler."""
     call_size: int = 1
     """The number of a log's messages in the handler's latest call."""
-    time_limit: float = field(init=False)
 
-    def __post_init__(self) -> None:
-        self.time_limit = self.handler.timeout or self.leases[0].taken.get("time_limit_ms", math.inf) / 1000
+    def __init__(self, handler: Handler, leases: list[HandlerLease]) -> None:
+        self.handler, self.leases = handler, leases
+        self.time_limit = handler.timeout or leases[0].taken.get("time_limit_ms", math.inf) / 1000
 
     @property
     def is_interrupted(self) -> bool:
@@ -43,6 +41,11 @@ class Task:
     def is_stuck(self) -> bool:
         """Its handler keeps catching Suspended. It can run no more steps, so its job need not wait for it."""
         return bool((steps := self.leases[0].steps) and steps.is_stuck)
+
+    def stack(self) -> str:
+        """Shows where a plain handler is stuck."""
+        frame = sys._current_frames().get(self.thread)
+        return "".join(traceback.format_stack(frame, 50)) if frame else ""
 
     def interrupt(self, leases: list[HandlerLease]) -> None:
         """A batch goes on for as long as one of its jobs does."""
@@ -60,7 +63,7 @@ class Task:
         if min(self.interrupted_at, monotonic()) < self.deadline:
             return RUN_OUT if lease.has_run_out else INTERRUPTED
         if self.handler.max_partitions > 1 and self.call_size > 1:  # the next delivery finds the slow message
-            lease.singly_until = len(lease.contents)
+            lease.singly_until = lease.size
             return UNSTARTED
         text = f"TimeoutError: the handler took longer than {self.time_limit:g} s\n{stack}"
         return Outcome("retry", storable(text.rstrip()))
@@ -71,6 +74,6 @@ def batches_of(leases: list[HandlerLease]) -> list[Task]:
     handler = leases[0].handler
     size = handler.leases_per_task
     if handler.group is not None and handler.batch_size:
-        calls = math.ceil(sum(len(lease.contents) for lease in leases) / handler.batch_size)
+        calls = math.ceil(sum(lease.size for lease in leases) / handler.batch_size)
         size = min(size, math.ceil(len(leases) / calls))
     return [Task(handler, leases[slice(start, start + size)]) for start in range(0, len(leases), size)]

@@ -27,14 +27,6 @@ _ADVICE = "send it with `await asyncio.to_thread(task.delay, …)`"
 _pending: WeakKeyDictionary[Any, deque[Call[Any]]] = WeakKeyDictionary()
 
 
-def is_async(conn: object) -> bool:
-    return (
-        _is_instance(conn, _SQLALCHEMY, "AsyncSession", "AsyncConnection", "async_scoped_session")
-        or _is_instance(conn, "psycopg", "AsyncConnection")
-        or _is_instance(conn, "asyncpg", "Connection")
-    )
-
-
 def _running_loop() -> asyncio.AbstractEventLoop | None:
     try:
         return asyncio.get_running_loop()

@@ -15,7 +15,7 @@ from psycopg.pq import TransactionStatus
 from .. import _django, _drivers
 from .._calls import Call
 from . import _atomic, _calls, _later
-from ._asyncio import AsyncSender, is_async
+from ._asyncio import AsyncSender
 from ._database import ConnectionLost, Database, retrying
 from ._settings import Settings
 
@@ -68,7 +68,7 @@ class _Block:
 
 @contextmanager
 def _choose(conn: Any) -> Iterator[None]:
-    sender = AsyncSender(conn) if is_async(conn) else None
+    sender = AsyncSender(conn) if _drivers.is_async_connection(conn) else None
     token = chosen_connection.set(sender or conn)
     try:
         yield

@@ -7,7 +7,6 @@ connect() of any thread gets it. Django then sets it up and sends connection_cre
 import contextlib
 import dataclasses
 import os
-import selectors
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
@@ -15,11 +14,15 @@ from functools import partial
 from time import monotonic
 from typing import Any
 
+import psycopg
 from django.core.cache import close_caches
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from psycopg.adapt import AdaptersMap
 from psycopg.pq import TransactionStatus
+
+from pg_queen._psycopg import run_script
+from pg_queen._worker.connection import is_readable
 
 # This is DISCARD ALL, except that the plans of functions and triggers stay.
 _RESET = (
@@ -34,9 +37,6 @@ _LONGEST_LIFE = 60
 _TRUSTED_FOR = 1
 # In seconds. An idle worker must not keep a backend for each of its threads.
 _LONGEST_IDLE = 5
-
-# Unlike epoll, these need no descriptor of their own.
-_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
 @dataclasses.dataclass(slots=True)
@@ -206,15 +206,16 @@ def _reset(conn: Any) -> bool:
 
 
 def _execute(raw: Any, sql: str) -> None:
+    if isinstance(raw, psycopg.Connection):
+        run_script(raw, sql)
+        return
     with raw.cursor() as cursor:
         cursor.execute(sql)
 
 
 def _has_input(raw: Any) -> bool:
     """An idle connection that has something to read was probably ended by its server."""
-    with _Selector() as selector:
-        selector.register(raw, selectors.EVENT_READ)
-        return bool(selector.select(0))
+    return is_readable(raw.fileno())
 
 
 def _close_if_ended(conn: Any) -> None:

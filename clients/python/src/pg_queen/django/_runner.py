@@ -106,10 +106,10 @@ class TaskRunner:
                 raise
             is_chosen = isinstance(error, (pg_queen.Fail, pg_queen.Retry))
             text = describe(error.__cause__ if is_chosen and error.__cause__ and not str(error) else error)
-            if not job.cancelled.is_set() and (isinstance(error, pg_queen.Fail) or job.is_last_attempt):
+            if not job._cancelled.is_set() and (isinstance(error, pg_queen.Fail) or job.is_last_attempt):
                 self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(text)])
                 _leave_to_django(error)
-            elif not (job.cancelled.is_set() or isinstance(error, (pg_queen.Retry, pg_queen.Lost))):
+            elif not (job._cancelled.is_set() or isinstance(error, (pg_queen.Retry, pg_queen.Lost))):
                 self.report(result, error)
             if is_chosen and not error.__cause__:
                 error.args = (text,)  # a reason alone would be recorded without the class and the stack
@@ -117,7 +117,7 @@ class TaskRunner:
         finally:
             if job.is_last_attempt and (timeout := timeout_error()):
                 self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(timeout)])
-        if not (job.cancelled.is_set() or job._steps.end):
+        if not (job._cancelled.is_set() or job._steps.end):
             self._finish(result, TaskResultStatus.SUCCESSFUL, value=decode_result(stored))
         return stored
 

@@ -10,7 +10,7 @@ import pg_queen
 from pg_queen.django import enqueue_flow, exactly_once, list_steps, new_job, signal_by_key, signal_job, wait_job
 from pg_queen.django.testing import clear_tasks, enqueued_tasks, run_tasks
 
-from .support import PATIENCE, tasks_with, worker
+from .support import PATIENCE, tasks_with, wait_for, worker
 
 
 def notes():
@@ -139,3 +139,13 @@ class StepWorkerTests(TransactionTestCase):
             results = [wait_job(it.enqueue().id, PATIENCE) for it in chosen]
         self.assertEqual([it.return_value for it in results], ["shipped", None, None])
         self.assertEqual(notes(), ["booked", "charged 2", "refunded", "shipped"])
+
+    def test_exactly_once_ends_as_an_atomic_block_does(self):
+        self.addCleanup(clear_tasks)
+        results = [steps.end_once.using(max_attempts=1).enqueue(it) for it in ("commit", "rollback", "violation")]
+        with worker():
+            errors = [[it.exception_class_path for it in wait_for(result).errors] for result in results]
+        self.assertEqual(notes(), ["after commit", "commit"])
+        self.assertEqual(
+            errors, [[], ["django.db.transaction.TransactionManagementError"], ["django.db.utils.IntegrityError"]]
+        )

@@ -126,5 +126,17 @@ def query_once(alias, query):
 
 
 @task
+@exactly_once
+def end_once(ending):
+    Note.objects.create(text=ending)
+    transaction.on_commit(lambda: Note.objects.create(text=f"after {ending}"))
+    if ending == "rollback":
+        transaction.set_rollback(True)
+    elif ending == "violation":
+        with connections["default"].cursor() as cursor:
+            cursor.execute("CREATE TEMP TABLE late (n int UNIQUE INITIALLY DEFERRED); INSERT INTO late VALUES (1), (1)")
+
+
+@task
 def note_elsewhere(**step_options):
     current_job().step("note", lambda: Note.objects.using("other").get_or_create(text="a")[1], **step_options)
