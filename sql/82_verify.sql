@@ -342,7 +342,7 @@ FROM queen.queue_priority_shards i
 WHERE s.era IS NULL OR i.created_at IS NULL OR s.era <> s.changes / 16 OR s.n > 1
 	OR priority NOT BETWEEN 1 AND 3 OR shard NOT BETWEEN 0 AND 31
 UNION ALL
-SELECT 'counts', format('log %s, priority %s, shard %s', d.log_id, d.priority, d.shard),
+SELECT 'counts', format('log %s, priority %s', d.log_id, d.priority),
 	format('are off by %s ready and %s in flight', -d.ready, -d.in_flight),
 	CASE WHEN verify.repair THEN queen_internal.rollup_mend(d.log_id) ELSE false END
 FROM queen_internal.rollup_drift() d

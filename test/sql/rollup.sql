@@ -189,7 +189,7 @@ INSERT INTO queen.messages SELECT * FROM rows_of('rollup q', 2);
 ALTER TABLE queen.messages ENABLE REPLICA TRIGGER counted_row;
 RESET session_replication_role;
 SELECT drift();
-SELECT object LIKE 'log % priority 2, shard 0' AS object, problem, repaired FROM queen.verify() WHERE item = 'counts';
+SELECT object LIKE 'log % priority 2' AS object, problem, repaired FROM queen.verify() WHERE item = 'counts';
 SELECT dequeued('rollup q', 3);
 \set VERBOSITY sqlstate
 SELECT dequeued('rollup q', 2);

@@ -204,6 +204,12 @@ foreach my $version (@releases)
 		$session->query_safe(q{SELECT queen.schedule('timed', 'now', '6', delay => '0')});
 		is(wait_until(sub { $node->safe_psql($version, q{SELECT message FROM queen.pop('timed', 'g', auto_ack => true)}) }, 'the timer to fire'),
 			'6', "$version: the library and its workers serve the tables before the update");
+		is($node->safe_psql($version, q{
+			BEGIN; SELECT FROM queen.enqueue('sharded', '1'); CREATE TEMP TABLE taken AS SELECT * FROM queen.dequeue('sharded');
+			UPDATE queen.messages SET shard = 5 WHERE message_id IN (SELECT message_id FROM taken); COMMIT;
+			SELECT FROM taken, queen.complete(message_id, receipt);
+			SELECT count(*) FROM queen.queue_priority_state_shard WHERE in_flight_count < 0;
+			SELECT FROM queen.drop_queue('sharded')}) =~ s/\s//gr, 0, "$version: no shard's count in flight becomes negative, which its library would refuse");
 	}
 	else
 	{

@@ -3,7 +3,7 @@ import contextvars
 import enum
 import sys
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 
 import psycopg
@@ -328,6 +328,16 @@ def test_a_job_that_its_transaction_has_locked_holds_up_no_other(db, q, jobs, st
         pg_queen.enqueue_many(db, q.name, ["locked", "free"])
         start(concurrency=1)
         until(lambda: q.messages() == ["locked"])
+
+
+def test_a_middleware_can_swallow_the_refusal_of_an_inner_one(db, q, jobs, drain):
+    jobs.middleware(lambda _: suppress(KeyError))
+    jobs.middleware(lambda _: {}["skip"])
+    jobs.work(q.name)(lambda job: 1 / 0)
+    q.create(keep_finished="1 day")
+    job_id = pg_queen.enqueue(db, q.name, 1)
+    drain()
+    assert pg_queen.get_job(db, q.name, job_id).state == "completed"
 
 
 def test_middleware_wraps_plain_and_async_handlers_in_order(db, q, other, jobs, drain):

@@ -494,6 +494,35 @@ def test_psycopg_completes_and_commits_in_one_statement(db, q, jobs, drain, tabl
     assert [get_job(db, q.name, it).state for it in job_ids] == ["completed"] * 2 and effects(db, table) == [1, 1]
 
 
+def test_a_connection_that_adds_to_its_transactions_still_does(db, q, jobs, drain, table):
+    class Auditing(psycopg.Connection):
+        @contextmanager
+        def transaction(self):
+            with super().transaction():
+                yield
+                write(self, table, 2)
+
+    jobs.work(q.name, transaction=Auditing.connect)(lambda job, conn: write(conn, table) and None)
+    enqueue(db, q.name, 1)
+    drain()
+    assert effects(db, table) == [1, 2]
+
+
+def test_an_error_of_that_commit_gets_no_advice_on_queen(db, q, jobs, drain):
+    @jobs.work(q.name, transaction=psycopg.connect)
+    def handle(job, conn):
+        conn.execute(
+            "CREATE FUNCTION pg_temp.refuse() RETURNS trigger LANGUAGE plpgsql"
+            " AS 'BEGIN RAISE insufficient_privilege; END'; CREATE TEMP TABLE late ();"
+            " CREATE CONSTRAINT TRIGGER late AFTER INSERT ON late INITIALLY DEFERRED"
+            " FOR EACH ROW EXECUTE FUNCTION pg_temp.refuse(); INSERT INTO late DEFAULT VALUES"
+        )
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert get_job(db, q.name, job_id).last_error.startswith("psycopg.errors.InsufficientPrivilege")
+
+
 def test_a_job_that_is_lost_before_that_statement_commits_nothing(db, q, jobs, drain, table):
     @jobs.work(q.name, transaction=psycopg.connect)
     def handle(job, conn):

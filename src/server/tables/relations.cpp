@@ -84,6 +84,7 @@ enum class Altered : int8
 constinit Altered altered_cache[table_count] = {};
 constinit bool open_to_write[table_count] = {};
 constinit bool oids_valid = false;
+constinit bool awaits_update = false;
 constinit uint64 loads = 0; /* of the oids */
 constinit uint64 invalidations = 0;
 constinit uint64 names_changed = 1;
@@ -130,6 +131,7 @@ load_oids()
 			if (!OidIsValid(oids[i]) || (i < table_count && !has_columns_in_place(i, oids[i])))
 				return false;
 		}
+		awaits_update = !OidIsValid(get_relname_relid("updated_at", schema));
 		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
 	memset(altered_cache, 0, sizeof(altered_cache));
@@ -236,6 +238,13 @@ void
 relations_init()
 {
 	CacheRegisterRelcacheCallback(queen_relcache_callback, (Datum) 0);
+}
+
+bool
+tables_await_update()
+{
+	require_oids();
+	return awaits_update;
 }
 
 Oid

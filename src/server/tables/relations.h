@@ -125,6 +125,9 @@ uint64 relations_generation();
 /* Call after changing a queue's row or deleting a queue or partition. Other sessions are invalidated at commit. */
 void invalidate_names(Relation queues);
 
+/* Are the tables still those of 1.4, whose library the DBA may go back to? */
+bool tables_await_update();
+
 /* An OID that identifies this installation's tables. It changes if the extension is dropped and created again. */
 Oid own_install_id();
 

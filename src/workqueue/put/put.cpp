@@ -13,6 +13,7 @@
 #include "server/calls/uuids.h"
 #include "server/memory/kept_array.h"
 #include "server/settings.h"
+#include "workqueue/counts/shard_choice.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/put/survivor.h"
 #include "workqueue/rows/keys.h"
@@ -153,7 +154,7 @@ put_message(PutTarget *target, const WorkMessage *message)
 		row.nulls[column] = column == message_col_delivered_at || column == message_col_receipt;
 	row.values[message_col_id] = PointerGetDatum(message->id.bytes);
 	row.values[message_col_enqueued_at] = TimestampTzGetDatum(target->now);
-	row.values[message_col_shard] = Int16GetDatum(0);
+	row.values[message_col_shard] = Int16GetDatum(shard_choice_draw(target->messages.install_id, target->queue.log_id));
 	message_set_content(&target->messages, &row, value_form(message->raw, message->is_text), message->content);
 	row.values[message_col_headers] = PointerGetDatum(message->headers);
 	row.nulls[message_col_headers] = message->headers == nullptr;

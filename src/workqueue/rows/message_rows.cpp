@@ -37,11 +37,15 @@ seems_chosen(TupleTableSlot *slot)
 	return queue_find_by_log(slot_int8(slot, message_col_log_id), &queue) && queue.options.message_ttl == week;
 }
 
-/* In the shard of this process: a worker's handlers would otherwise all commit in turn, in that of its loop. */
+/*
+ * In the shard of this process: a worker's handlers would otherwise all commit in turn, in that of its loop. The tables
+ * of 1.4 require that a message in flight is counted in the shard that it names.
+ */
 void
 count(const MessageTable *messages, const MessageRow *row, int ready, int in_flight)
 {
-	const int16 shard = shard_choice_draw(messages->install_id, row->log_id);
+	const int16 shard = in_flight != 0 && tables_await_update() ? DatumGetInt16(row->values[message_col_shard])
+																: shard_choice_draw(messages->install_id, row->log_id);
 
 	rollup_note(messages->install_id, {row->log_id, row->priority, shard, ready, in_flight});
 }

@@ -9,6 +9,7 @@
 #include "queue/consumers.h"
 #include "queue/node.h"
 #include "server/memory/kept_memory.h"
+#include "workqueue/counts/shard_choice.h"
 #include "workqueue/take/bulk.h"
 #include "workqueue/take/take_limits.h"
 #include "workqueue/take/take_scan.h"
@@ -152,6 +153,7 @@ deliver(Take *take)
 	node_check_current();
 	Assert(take->max_messages > 0);
 	Assert(!IsolationUsesXactSnapshot());
+	take->shard = shard_choice_draw(own_install_id(), queue->log_id);
 	/* a failing delivery would undo an uncommitted burial */
 	take->taken.must_commit = failed_delivery_message_buried(own_install_id(), queue->log_id);
 	if (!take->taken.must_commit)

@@ -97,6 +97,7 @@ undo_delivery(Take *take, MessageRow before)
 					[&](TupleTableSlot *slot) {
 						message_row_read(slot, &written);
 						before.tid = written.tid;
+						before.values[message_col_shard] = written.values[message_col_shard];
 						(void) message_update_unless_locked(&take->messages, &written, &before, take->queue->queue_id);
 					});
 	take->taken.must_commit = take->taken.alone = true;
@@ -220,6 +221,9 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	row.visible_at = take->now + take->visibility;
 	row.values[message_col_receipt] = UUIDPGetDatum(&receipt);
 	row.values[message_col_delivered_at] = TimestampTzGetDatum(take->now);
+	/* in the tables of 1.4, a message that was in flight before stays where it is counted */
+	if (!before.in_flight)
+		row.values[message_col_shard] = Int16GetDatum(take->shard);
 	row.nulls[message_col_receipt] = row.nulls[message_col_delivered_at] = false;
 	written = write_delivery(take, slot, &before, &row);
 	if (written && !is_settled(take, &before, own, aborted))

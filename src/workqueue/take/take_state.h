@@ -40,6 +40,7 @@ struct Take
 	TimestampTz now = GetCurrentTimestamp();
 	TakeResult taken;
 	MessageTable messages;
+	int16 shard; /* of this process */
 	int64 burials;
 	PassedBy passed = passed_none;
 	const PassedBy *chosen; /* while the call tries a message that was skipped */

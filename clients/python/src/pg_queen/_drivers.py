@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from functools import lru_cache, wraps
-from typing import Any, Concatenate, NoReturn, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Concatenate, NoReturn, ParamSpec, TypeAlias, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 import psycopg
@@ -79,16 +79,16 @@ def _is_subclass(kind: type, module: str, *names: str) -> bool:
 
 
 @lru_cache(maxsize=1000)
-def _driver_of(kind: Any) -> str:
+def _driver_of(kind: type) -> str:
     """A job that runs exactly once asks a dozen times."""
     return next((driver for driver, *classes in _CLASSES if _is_subclass(kind, *classes)), "")
 
 
-def is_psycopg2(conn: object) -> bool:
+def is_psycopg2(conn: Connection) -> bool:
     return _driver_of(conn.__class__) == "psycopg2"
 
 
-def _is_asyncpg(conn: object) -> bool:
+def _is_asyncpg(conn: Connection) -> bool:
     return _driver_of(conn.__class__) == "asyncpg"
 
 
@@ -97,23 +97,23 @@ def is_django(conn: object) -> bool:
     return bool(getattr(conn, "vendor", None))
 
 
-def _is_sqlalchemy(conn: object) -> bool:
+def _is_sqlalchemy(conn: Connection) -> bool:
     return _driver_of(conn.__class__) == "sqlalchemy"
 
 
-def _is_async_sqlalchemy(conn: object) -> bool:
+def _is_async_sqlalchemy(conn: Connection) -> bool:
     return _driver_of(conn.__class__) == "async sqlalchemy"
 
 
-def is_of_sqlalchemy(conn: object) -> bool:
+def is_of_sqlalchemy(conn: Connection) -> bool:
     return _driver_of(conn.__class__) in ("sqlalchemy", "async sqlalchemy")
 
 
-def is_async_connection(conn: object) -> bool:
+def is_async_connection(conn: Connection) -> bool:
     return isinstance(conn, psycopg.AsyncConnection) or _driver_of(conn.__class__) in ("async sqlalchemy", "asyncpg")
 
 
-def is_connection_class(kind: type) -> bool:
+def is_connection_class(kind: Any) -> bool:
     """Of a driver or SQLAlchemy. Unlike isinstance, this runs no code of any object."""
     return bool(_driver_of(kind))
 
@@ -186,8 +186,8 @@ async def begin(stack: Blocks, conn: Connection, is_async: bool) -> bool:
     block: Any
     if isinstance(conn, psycopg.AsyncConnection if is_async else psycopg.Connection):
         is_open = conn.pgconn.transaction_status != _IDLE
-        is_nested = is_open or conn.pgconn.pipeline_status
-        block = _psycopg.Block(conn) if isinstance(conn, psycopg.Connection) and not is_nested else conn.transaction()
+        is_plain = not is_open and _psycopg.is_plain(conn)
+        block = _psycopg.Block(cast(Any, conn)) if is_plain else conn.transaction()
     elif _is_async_sqlalchemy(conn) if is_async else _is_sqlalchemy(conn):
         is_open = (conn() if callable(conn) else conn).in_transaction()
         block = conn.begin_nested() if is_open else conn.begin()
@@ -260,6 +260,8 @@ def execute(conn: Connection, call: Call[T], *, may_route: bool = True) -> T:
     try:
         rows = _rows(conn, call) if call.sql else []
     except Exception as error:
+        if call.commits and conn.connection.pgconn.transaction_status == _IDLE:  # the COMMIT has failed, not the call
+            raise
         _raise_translated(error, conn)
     return call.parse(rows)
 

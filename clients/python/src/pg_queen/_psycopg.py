@@ -1,4 +1,4 @@
-"""Lets queen's last statement in a transaction of psycopg share its round trip with the COMMIT."""
+"""Several statements in one round trip of psycopg, such as queen's last one in a transaction and the COMMIT."""
 
 from __future__ import annotations
 
@@ -21,11 +21,15 @@ class Block(psycopg.Transaction):
         return False
 
 
-def may_commit(conn: object) -> bool:
-    """Has the connection a transaction, and is it able to run a script?"""
-    if not isinstance(conn, psycopg.Connection):
-        return False
-    return conn.pgconn.transaction_status == TransactionStatus.INTRANS and not conn.pgconn.pipeline_status
+def is_plain(conn: Any) -> bool:
+    """Can it run a script, and has nobody added to its transactions?"""
+    return getattr(conn.__class__, "transaction", None) is psycopg.Connection.transaction and (
+        not conn.pgconn.pipeline_status
+    )
+
+
+def may_commit(conn: Any) -> bool:
+    return is_plain(conn) and conn.pgconn.transaction_status == TransactionStatus.INTRANS
 
 
 def run_script(conn: psycopg.Connection[Any], script: str) -> Rows:

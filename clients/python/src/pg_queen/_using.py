@@ -46,7 +46,10 @@ class Transaction:
 
     @property
     def may_commit(self) -> bool:
-        """Can queen's last statement take the COMMIT along? The drivers that send one regardless would gain nothing."""
+        """Can queen's last statement take the COMMIT along? Other drivers send one regardless.
+
+        Django's proxy may choose another alias for the statement.
+        """
         conn = self.conn
         if is_django(conn) and not _django.is_proxy(conn):
             return self._is_outermost and not conn.savepoint_ids and _psycopg.may_commit(conn.connection)

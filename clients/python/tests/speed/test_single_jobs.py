@@ -146,16 +146,37 @@ def test_a_prepared_statement_runs_once_after(table, trouble):
         (80, 0.090, 0.080, math.inf),  # they compute without the GIL
         (5, 0.020, 0.020, math.inf),  # each computes for long
         (2, 0.001, 0.001, math.inf),  # a trickle
-        (0, 0.020, 0.0, math.inf),  # one blocks
+        (0, 0.0, 0.0, math.inf),
     ],
 )
 def test_only_short_handlers_that_queue_for_the_gil_get_fewer_threads(ended, seconds, used, limit):
     assert width.limit_for(ended, seconds, used, width.INTERVAL) == limit
 
 
+def test_after_handlers_have_blocked_all_threads_a_few_short_ones_do_not_narrow_it_again(monkeypatch):
+    now, it = 0.0, width.Width()
+    monkeypatch.setattr(width, "monotonic", lambda: now)
+
+    def limit_after_short_handlers():
+        nonlocal now
+        for _ in range(30):
+            now += 0.0001
+            it.note_end(None, now - 0.0001, 0.0001)
+        if it.review_at < math.inf:
+            it.review()
+        return it.limit
+
+    assert limit_after_short_handlers() == 1
+    it.began_at["blocking"], now = now, now + width.INTERVAL
+    it.review()
+    assert limit_after_short_handlers() == math.inf
+    now += 1
+    assert limit_after_short_handlers() == 1
+
+
 def test_a_narrow_worker_runs_handlers_in_turn(db, q, jobs, drain, monkeypatch):
     narrow, slots, peaks = width.Width(), set(), []
-    narrow.limit, narrow.note_end = 1, lambda task, _: narrow.began_at.pop(task) and False
+    narrow.limit, narrow.note_end = 1, lambda task, *_: narrow.began_at.pop(task) and False
     monkeypatch.setattr("pg_queen._worker.runner.Width", lambda: narrow)
 
     @jobs.work(q.name)

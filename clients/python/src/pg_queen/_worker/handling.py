@@ -12,13 +12,13 @@ import math
 import time
 import traceback
 import types
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import lru_cache, partial
 from typing import Any, TypeAlias, TypeVar
 
 from .. import _calls, _tracing
-from .._app import Handler, Middleware
+from .._app import Handler
 from .._codec import DEFAULT, defaulting_to, is_envelope, seal, unseal
 from .._deliveries import Delivery, Job, Message
 from .._encoding import to_json
@@ -151,26 +151,22 @@ def _span(deliveries: Sequence[Delivery[Any]]) -> AbstractContextManager[None]:
     return _tracing.span(deliveries, no_error=(Postpone, Suspended))
 
 
-@contextmanager
-def _nested(wrappers: Sequence[Middleware], deliveries: Sequence[Delivery[Any]]) -> Iterator[None]:
-    """An ExitStack costs as much as a short handler."""
-    outer, *inner = wrappers
-    with outer(deliveries), _nested(inner, deliveries) if len(inner) > 1 else inner[0](deliveries):
-        yield
-
-
-def _wrapper(handler: Handler, deliveries: Sequence[Delivery[Any]]) -> AbstractContextManager[Any]:
-    wrappers = [_span, *handler.middleware] if _tracing.is_tracing() else handler.middleware
-    if handler.own_codec is not DEFAULT:
-        wrappers = [lambda _: defaulting_to(handler.own_codec), *wrappers]
-    return _UNWRAPPED if not wrappers else _nested(wrappers, deliveries) if wrappers[1:] else wrappers[0](deliveries)
-
-
-async def _call(task: Task, deliveries: Sequence[Delivery[Any]], resolve: Resolve) -> tuple[Any, BaseException | None]:
+async def _call(
+    task: Task, deliveries: Sequence[Delivery[Any]], resolve: Resolve
+) -> tuple[Any, BaseException | None]:
     """Returns the handler's result, or its exception."""
     handler, result = task.handler, None
+    wrappers = [_span, *handler.middleware] if _tracing.is_tracing() else handler.middleware
     try:
-        with _wrapper(handler, deliveries):
+        # An ExitStack costs as much as a short handler, so the first wrapper does without one.
+        with (
+            _UNWRAPPED if handler.own_codec is DEFAULT else defaulting_to(handler.own_codec),
+            wrappers[0](deliveries) if wrappers else _UNWRAPPED,
+            ExitStack() if len(wrappers) > 1 else _UNWRAPPED as others,
+        ):
+            if others:
+                for wrapper in wrappers[1:]:
+                    others.enter_context(wrapper(deliveries))
             value = handler.function(deliveries[0] if handler.batch_size is None else list(deliveries))
             if value is not None:
                 if inspect.isawaitable(value):

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import nullcontext, suppress
 from functools import partial
 from queue import SimpleQueue
-from time import monotonic
+from time import monotonic, thread_time
 from typing import Any, TypeVar
 
 from .. import _django
@@ -98,7 +98,7 @@ class Runner:
         self._unstarted: dict[Task, bool] = {}  # the thread that pops a task decides whether it runs
 
     def start(self, tasks: list[Task], busy: int) -> None:
-        """Starts the tasks at once. busy counts those in progress, with these."""
+        """Starts the tasks, in turn if the width is limited. busy counts those in progress, with these."""
         coroutines = []
         for task in tasks:
             if not task.handler.is_async:
@@ -178,6 +178,7 @@ class Runner:
             return False
         task.thread = threading.get_ident()
         self._width.began_at[task] = began_at = monotonic()
+        used = thread_time()
         self._call_thread()
         context = self._context.copy()
         context.run(_task_of_thread.set, task)
@@ -186,7 +187,7 @@ class Runner:
         except BaseException:
             log.exception("could not handle %s", task.leases[0])
         self._slots.finish(task)
-        if self._width.note_end(task, began_at):
+        if self._width.note_end(task, began_at, thread_time() - used):
             self._on_review()
         # The tasks that wait for this thread share its call. If one of them blocks, the review offers the room.
         if not self._queued or self._width.limit == math.inf or self._slots.prefetched.limit:

@@ -7,7 +7,7 @@ much. So only as many run as nearly fill one processor.
 from __future__ import annotations
 
 import math
-from time import monotonic, process_time
+from time import monotonic
 
 # How long handlers that block can hold up the tasks behind them.
 INTERVAL = 0.02
@@ -15,6 +15,7 @@ INTERVAL = 0.02
 _SAMPLE = 20  # so many handlers end before the first review
 _FEWEST = 5  # in an interval
 _LOAD = 0.8
+_AFTER_STALL = 0.5  # seconds without a limit, since more handlers may block
 # Beyond these, a change of threads hardly counts, or handlers gain from several processors.
 _MOST_SECONDS = 0.003
 _MOST_THREADS = 16
@@ -28,15 +29,18 @@ class Width:
         self.limit = self.review_at = math.inf
         self.began_at: dict[object, float] = {}
         """Of the handlers that count against the limit. The others have run since before the last review."""
-        self._ended, self._seconds = 0, 0.0
-        self._since, self._used = monotonic(), process_time()
+        self._ended, self._seconds, self._used = 0, 0.0, 0.0
+        self._since = self._wide_until = 0.0
 
-    def note_end(self, task: object, began_at: float) -> bool:
-        """Returns whether that has made a review due."""
+    def note_end(self, task: object, began_at: float, used: float) -> bool:
+        """The handler has used so much processor time. Returns whether that has made a review due."""
         self.began_at.pop(task, None)
+        if began_at < self._wide_until:
+            return False
         if not self._ended and self.limit == math.inf:
-            self._since, self._used = began_at, process_time()
+            self._since = began_at
         self._ended += 1
+        self._used += used
         self._seconds += monotonic() - began_at
         if self.review_at != math.inf or self._ended < _SAMPLE:
             return False
@@ -44,16 +48,17 @@ class Width:
         return True
 
     def review(self) -> None:
-        now, used = monotonic(), process_time()
-        running, self.began_at = self.began_at.copy(), {}
-        seconds = self._seconds + sum(now - began_at for began_at in running.values())
-        self.limit = limit_for(self._ended, seconds, used - self._used, now - self._since)
+        now, running, self.began_at = monotonic(), self.began_at.copy().values(), {}
+        if len(running) >= self.limit and now - max(running) > INTERVAL / 2:
+            self.limit, self._wide_until = math.inf, now + _AFTER_STALL
+        else:
+            self.limit = limit_for(self._ended, self._seconds, self._used, now - self._since)
         self.review_at = now + INTERVAL if self.limit != math.inf else math.inf
-        self._ended, self._seconds, self._since, self._used = 0, 0.0, now, used
+        self._ended, self._seconds, self._used, self._since = 0, 0.0, 0.0, now
 
 
 def limit_for(ended: int, seconds: float, used: float, elapsed: float) -> float:
-    """So many handlers have ended, and all have run for so many seconds, while the process has used so many."""
+    """So many handlers have run for so many seconds in all, and used so much processor time."""
     is_backlog = ended >= _FEWEST * elapsed / INTERVAL
     if not is_backlog or not seconds / _MOST_THREADS < used <= min(ended * _MOST_SECONDS, elapsed * _MOST_PROCESSORS):
         return math.inf

@@ -197,18 +197,18 @@ def _is_at_rest(conn: Any, session: _Session) -> bool:
 def _reset(conn: Any) -> bool:
     """Runs right after a task, since others may wait for its advisory locks. Returns whether nothing is left."""
     raw, zone = conn.connection, conn.timezone_name
-    if prepared := getattr(raw, "_prepared", None):  # older versions of psycopg overlook DEALLOCATE ALL
-        prepared.clear()
     # Django would spend a round trip on the time zone.
-    _execute(raw, "{}; SET TIME ZONE '{}'".format(_RESET, zone.replace("'", "''")) if zone else _RESET)
+    script = "{}; SET TIME ZONE '{}'".format(_RESET, zone.replace("'", "''")) if zone else _RESET
+    # psycopg must forget its prepared statements, and only a cursor sends the DEALLOCATE that it then plans.
+    if isinstance(raw, psycopg.Connection) and not raw._prepared.clear():
+        run_script(raw, script)
+    else:
+        _execute(raw, script)
     notifications = getattr(raw, "_notifies_backlog", None) or (isinstance(raw.notifies, list) and raw.notifies)
     return not notifications
 
 
 def _execute(raw: Any, sql: str) -> None:
-    if isinstance(raw, psycopg.Connection):
-        run_script(raw, sql)
-        return
     with raw.cursor() as cursor:
         cursor.execute(sql)
 

@@ -108,6 +108,13 @@ class ConnectionTests(TransactionTestCase):
         self.task(sql, "DO $$BEGIN RAISE NOTICE 'a'; END$$")
         self.assertEqual((self.task(sql, "SELECT 1"), notices), ([(1,)], []))
 
+    def test_a_task_can_prepare_statements_in_the_session_of_another(self):
+        def repeat():
+            return [sql("SELECT %s::int", n) for n in range(3)]
+
+        with mock.patch.dict(connection.settings_dict["OPTIONS"], server_side_binding=True, prepare_threshold=0):
+            self.assertEqual([self.task(repeat) for _ in range(3)], [[[(0,)], [(1,)], [(2,)]]] * 3)
+
     def test_each_task_gets_what_receivers_of_connection_created_set(self):
         def set_path(connection, **_):
             connection.connection.execute("SET search_path = shop")
