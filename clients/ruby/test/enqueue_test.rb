@@ -14,13 +14,15 @@ class EnqueueTest < QueenTest
     assert_equal [["ran"], 1], [notes, value("SELECT count(*) FROM queen.list_messages('orders')")]
   end
 
-  test "nil never means all" do
-    skip "the signatures refuse these first" if ENV.key?("RBS_TEST_TARGET")
-    id = NoteJob.perform_later("kept").provider_job_id
-    assert_raises(ArgumentError) { Queen.cancel_job("default", nil) }
-    assert_raises(Queen::EncodeError) { Queen.cancel_job(nil, id) }
-    assert_raises(Queen::EncodeError) { Queen.forget_failure("default", id, nil) }
-    assert_raises(Queen::EncodeError) { Queen.signal_by_key(nil, "key", :go) }
+  # The signatures would refuse these first.
+  unless ENV.key?("RBS_TEST_TARGET")
+    test "nil never means all" do
+      id = NoteJob.perform_later("kept").provider_job_id
+      assert_raises(ArgumentError) { Queen.cancel_job("default", nil) }
+      assert_raises(Queen::EncodeError) { Queen.cancel_job(nil, id) }
+      assert_raises(Queen::EncodeError) { Queen.forget_failure("default", id, nil) }
+      assert_raises(Queen::EncodeError) { Queen.signal_by_key(nil, "key", :go) }
+    end
   end
 
   test "a list is complete" do

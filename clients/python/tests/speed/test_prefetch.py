@@ -41,7 +41,11 @@ def test_starts_after_a_heartbeat_are_confirmed_in_batches(db, q, start, started
     pg_queen.enqueue_many(db, q.name, range(300))
     worker = start(concurrency=1, prefetch=500)
     until(lambda: started)
-    worker._supervisor.loops[0].disconnect()
+    # A broken connection would do, but the keeper then locks the jobs, and one that is locked gives way.
+    [loop] = worker._supervisor.loops
+    for lease in loop.leases():
+        lease.promise()
+    loop.hurry(0)
     until(lambda: promised(statements) == 299)
     statements.clear()
     go_on.set()
