@@ -28,7 +28,7 @@ COMMENT ON VIEW queen.pg_stat_queen_rollup IS
 'How often message counts were wrong since the server started, in all databases. All zero unless somebody changes queen''s tables or disables their triggers.';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.failures IS 'Transactions that failed because a count would have fallen below zero (QN003).';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.rebuilds IS 'Queues whose messages were counted again because of that.';
-COMMENT ON COLUMN queen.pg_stat_queen_rollup.mended IS 'Counts that were corrected, each of one queue and priority.';
+COMMENT ON COLUMN queen.pg_stat_queen_rollup.mended IS 'Number of corrections. One correction covers one priority of one queue.';
 
 CREATE FUNCTION queen.collect()
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_collect';
