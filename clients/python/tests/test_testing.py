@@ -118,3 +118,39 @@ def test_made_up_deliveries_need_no_database():
     job.complete(None)
     message.ack(None)
     assert (job.key, job.idempotency_key, message.partition) == ("k", job.id, "p")
+
+
+def test_run_jobs_ignores_rate_limits(conn, q, jobs):
+    q.create(rate_limit=1, rate_interval="1 hour")
+    jobs.work(q.name)(lambda job: None)
+    pg_queen.enqueue_many(conn, q.name, range(3))
+    assert testing.run_jobs(conn, jobs) == 3
+
+
+def test_run_jobs_runs_consumers_of_committed_and_uncommitted_events(db, q, other, table, jobs):
+    batches = []
+    jobs.work(other.name)(lambda job: pg_queen.push(db, q.name, job.message))
+    jobs.consume_batch(q.name, group="batches")(lambda events: batches.extend(it.message for it in events))
+
+    @jobs.consume(q.name, transaction=db)
+    def book(event, conn):
+        conn.execute(f"INSERT INTO {table} VALUES (%s)", [event.message])
+
+    pg_queen.push(db, q.name, 1)
+    with db.transaction(force_rollback=True):
+        pg_queen.push(db, q.name, 2)
+        pg_queen.enqueue(db, other.name, 3)
+        assert (testing.run_jobs(db, jobs), testing.run_jobs(db, jobs)) == (1 + 3 + 3, 0)
+        assert batches == [n for (n,) in db.execute(f"SELECT n FROM {table}")] == [1, 2, 3]
+
+
+def test_a_partition_waits_at_a_failing_event_in_run_jobs(conn, q, jobs):
+    seen = []
+    jobs.consume(q.name, options={"retry_delay": 0})(lambda event: seen.append(event.message) or 1 / event.message)
+    pg_queen.push_many(conn, q.name, [1, 0, 2])
+    assert (testing.run_jobs(conn, jobs, raise_errors=False), seen) == (2, [1, 0])
+
+
+def test_run_jobs_says_that_it_has_nothing_to_run(conn, jobs):
+    with pytest.warns(RuntimeWarning, match="no handler"):
+        testing.run_jobs(conn, jobs)

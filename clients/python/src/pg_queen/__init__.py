@@ -15,7 +15,7 @@ from ._flows import StepInfo, wait_job
 from ._progress import Progress
 from ._psycopg2 import keep_psycopg2
 from ._steps import JobResult, Suspended
-from ._verdicts import Fail, Postpone, Retry
+from ._verdicts import Cancelled, Fail, Postpone, Retry
 from ._version import __version__
 from ._worker.worker import Worker
 from .errors import (
@@ -35,6 +35,7 @@ from .errors import (
 
 __all__ = [
     "App",
+    "Cancelled",
     "CannotConnect",
     "Cluster",
     "Codec",

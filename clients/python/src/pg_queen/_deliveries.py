@@ -6,6 +6,7 @@ import hashlib
 import math
 import threading
 from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import cached_property
 from time import monotonic
@@ -19,7 +20,7 @@ from ._drivers import Connection, commits_at_once, execute, execute_async
 from ._encoding import Duration, to_name, type_in
 from ._own_commits import OwnCommits
 from ._progress import Reading, to_reading
-from ._steps import JobResult, Steps
+from ._steps import JobResult, Steps, to_limits
 from ._threads import LazyEvent, run_now
 from ._using import Transaction, Using
 from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNode, sqlstate, warn
@@ -47,6 +48,7 @@ class Delivery(Generic[T]):
     _commits: OwnCommits = field(repr=False)
     _is_last = True  # of its lease
     _is_settled = False
+    _is_in_test = False  # a test helper runs its handler
 
     @cached_property
     def cancelled(self) -> threading.Event:
@@ -114,9 +116,8 @@ class Job(Delivery[T]):
     """One delivery of a job of a work queue."""
 
     priority: _calls.Priority
-    is_last_attempt: bool = False
-    """If this attempt fails, the job becomes a dead letter."""
 
+    _taken: dict[str, Any] = field(default_factory=dict, repr=False)
     _open_steps: Callable[[], Steps] = field(default=Steps, repr=False)
     _on_progress: Callable[[Reading], None] | None = field(default=None, repr=False)
     _was_sent = False  # a send of its handler has returned its id
@@ -124,6 +125,15 @@ class Job(Delivery[T]):
     @cached_property
     def _steps(self) -> Steps:
         return self._open_steps()
+
+    @property
+    def is_last_attempt(self) -> bool:
+        """If this attempt fails, the job becomes a dead letter. Steps can change that."""
+        return "is_last" in self._taken
+
+    @is_last_attempt.setter
+    def is_last_attempt(self, is_last: bool) -> None:  # for a job that a test has made up
+        self._taken = {"is_last": True} if is_last else {}
 
     @property
     def key(self) -> str | None:
@@ -155,6 +165,8 @@ class Job(Delivery[T]):
         await self._settle(conn, self._completion(result), True)
 
     def _completion(self, result: object, may_commit: bool = False) -> _calls.Call[bool]:
+        if "_steps" in vars(self):
+            self._steps.check_can_complete()
         if may_commit and result is None and self.node is None:
             call = _calls.complete_and_commit(self._id, self._token)
         else:
@@ -169,21 +181,41 @@ class Job(Delivery[T]):
         conn: Connection | None = None,
         *,
         transaction: bool = True,
+        max_attempts: int | None = None,
+        time_limit: Duration | None = None,
     ) -> Any:
         """Calls the function unless an earlier run of this job has saved this step. Returns its result, as it is saved.
 
         With conn, the step commits with what the function writes there. In a Django task, the step is atomic
-        unless transaction is false.
+        unless transaction is false. With max_attempts, an error of the function has the job retried, and only that of
+        the last attempt is raised here. At time_limit, the attempt fails.
         """
         own = None if conn is None else Transaction(conn)
-        return run_now(self._steps.step(name, False, function, own, transaction))
+        return run_now(self._steps.step(name, False, function, own, transaction, to_limits(max_attempts, time_limit)))
 
-    def transaction(self, name: str, function: Callable[[Any], object], using: Using) -> Any:
+    def transaction(
+        self,
+        name: str,
+        function: Callable[[Any], object],
+        using: Using,
+        *,
+        max_attempts: int | None = None,
+        time_limit: Duration | None = None,
+    ) -> Any:
         """A step whose function gets a connection or session. What it writes there commits with the step, exactly once.
 
         using is a sessionmaker, an Engine, a pool, a Cluster, a connection, or a function that opens one.
         """
-        return run_now(self._steps.step(name, False, function, Transaction(using, self), True))
+        limits = to_limits(max_attempts, time_limit)
+        return run_now(self._steps.step(name, False, function, Transaction(using, self), True, limits))
+
+    def cancellable(self) -> AbstractContextManager[None]:
+        """Once the job is cancelled, a new step or an unfinished wait in this block raises Cancelled."""
+        return self._steps.cancellable()
+
+    def had_passed(self, name: str) -> bool:
+        """Had this job passed this line under older code, which lacked the call? The answer never changes."""
+        return run_now(self._steps.had_passed(name, False))
 
     def step_key(self, name: str | None = None) -> str:
         """An idempotency key for a step's calls to the outside. Without a name, it is that of the step under way."""
@@ -221,12 +253,27 @@ class Job(Delivery[T]):
         conn: Connection | None = None,
         *,
         transaction: bool = True,
+        max_attempts: int | None = None,
+        time_limit: Duration | None = None,
     ) -> Any:
-        """Like step. What the function returns is awaited if it can be."""
-        return await self._steps.step(name, True, function, None if conn is None else Transaction(conn), transaction)
+        """Like step. What the function returns is awaited if it can be. At time_limit, the step raises TimeoutError."""
+        own = None if conn is None else Transaction(conn)
+        return await self._steps.step(name, True, function, own, transaction, to_limits(max_attempts, time_limit))
 
-    async def transaction_async(self, name: str, function: Callable[[Any], object], using: Using) -> Any:
-        return await self._steps.step(name, True, function, Transaction(using, self), True)
+    async def transaction_async(
+        self,
+        name: str,
+        function: Callable[[Any], object],
+        using: Using,
+        *,
+        max_attempts: int | None = None,
+        time_limit: Duration | None = None,
+    ) -> Any:
+        limits = to_limits(max_attempts, time_limit)
+        return await self._steps.step(name, True, function, Transaction(using, self), True, limits)
+
+    async def had_passed_async(self, name: str) -> bool:
+        return await self._steps.had_passed(name, True)
 
     async def sleep_async(self, name: str, seconds: Duration) -> None:
         await self._steps.sleep(name, True, seconds)

@@ -70,7 +70,7 @@ async def settle_with(work: Callable[[Connection], Any], given: Any, using: Usin
     """given is a job, a message, or a batch of messages."""
     deliveries = list(given) if isinstance(given, list) else [given]
     steps = given._steps if isinstance(given, Job) else None
-    is_test = bool(steps and steps.test)  # the helper completes the job, which other connections may not see
+    is_test = deliveries[0]._is_in_test  # the helper completes the delivery, which other connections may not see
     if steps:
         steps.is_one_transaction = True
     transaction = Transaction(using, deliveries[0])
@@ -86,12 +86,14 @@ async def settle_with(work: Callable[[Connection], Any], given: Any, using: Usin
         for delivery in deliveries:
             if delivery._cancelled.is_set():  # it may have returned early
                 raise Lost(f"the handler of queue {delivery.queue!r} was told to stop")
+        if is_test:
+            return result
         if not steps:
             for last in {it.partition: it for it in deliveries}.values():
                 if not last._is_settled:
                     await last._settle(transaction.conn, last._acknowledgement(), is_async)
                     last._commits.unconfirmed = None  # a commit that fails raises below
-        elif not (is_test or given._is_settled):
+        elif not given._is_settled:
             stored = None if result is None else _storable(result, steps.is_needed)
             await given._settle(transaction.conn, given._completion(stored, transaction.may_commit), is_async)
     return result

@@ -41,3 +41,9 @@ class Fail(Exception):
 
     def __init__(self, reason: str = "") -> None:
         super().__init__(reason)
+
+
+class Cancelled(Exception):
+    """The job was cancelled. A step or wait in Job.cancellable raises this, so that the handler can clean up."""
+
+    __module__ = "pg_queen"

@@ -7,24 +7,26 @@ import json
 import sys
 import uuid
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
-from . import _calls
+from . import _calls, _flows
 from ._app import App, Handler
 from ._calls import Call, JobInfo, Priority
 from ._codec import DEFAULT, CodecOption, is_envelope
 from ._deliveries import Job, Message
 from ._drivers import Connection, awaitable, blocking, execute, execute_async, nesting
-from ._encoding import Headers, to_name, with_type
+from ._encoding import Headers, to_json, to_name, with_type
 from ._own_commits import OwnCommits
 from ._steps import Test
+from ._steps.failures import Point, label
 from ._threads import LazyEvent, run_now
+from ._worker.declaration import source_of
 from ._worker.handler_lease import HandlerLease
 from ._worker.handling import Resolve, awaited, handle
-from ._worker.leases import STEP_LOST, STOPPED, UNSTARTED, WAITING
+from ._worker.leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING
 from ._worker.protocol import Result, encode
 from ._worker.task import Task
 from .errors import Error, Lost, NotAllowed, sqlstate, warn
@@ -119,6 +121,45 @@ assert_not_enqueued = blocking(_assert_not_enqueued)
 assert_not_enqueued_async = awaitable(_assert_not_enqueued)
 
 
+@dataclass(eq=False)
+class _Mishaps:
+    """The options cancel_at and time_out, and the jobs that they have met."""
+
+    cancel_at: str | None
+    time_out: str | None
+    cancelled: set[str] = field(default_factory=set)
+    timed_out: set[str] = field(default_factory=set)
+
+    def cancels(self, job_id: str, point: Point) -> bool:
+        is_due = self.cancel_at in (point[0], label(point)) and job_id not in self.cancelled
+        if is_due:
+            self.cancelled.add(job_id)
+        return is_due
+
+    def times_out(self, job_id: str, point: Point, is_wait: bool) -> bool:
+        """A job may wait in a loop, so only one of its waits times out."""
+        is_due = self.time_out in (point[0], label(point)) and not (is_wait and job_id in self.timed_out)
+        if is_due:
+            self.timed_out.add(job_id)
+        return is_due
+
+    async def meet_waiting(self, run: _Run, queue: str, job_id: str) -> None:
+        """For a job that has come to its waits already."""
+        has_names = self.cancel_at or self.time_out
+        for step in await run(_flows.list_steps(queue, job_id, only="steps", codec=None)) if has_names else ():
+            name, _, number = step.step.rpartition("#")
+            point = (name, int(number)) if number.isdecimal() and int(number) > 1 else (step.step, 1)
+            if step.finished_at is None and self.cancels(job_id, point):
+                await run(_calls.cancel_job(queue, job_id))
+            elif step.finished_at is None and self.times_out(job_id, point, True):
+                await run(_calls.run_job(queue, uuid.UUID(job_id)))
+
+    def check_met(self) -> None:
+        for option, met in ("cancel_at", self.cancelled), ("time_out", self.timed_out):
+            if (name := getattr(self, option)) is not None and not met:
+                raise AssertionError(f"{option}={name!r}: no job came to a new step or an unfinished wait of that name")
+
+
 async def _command(run: _Run, sql: str) -> str | None:
     """Returns the SQLSTATE if there is no transaction, or a broken one, or no such savepoint."""
     try:
@@ -150,14 +191,27 @@ async def _take(run: _Run, handler: Handler) -> list[HandlerLease]:
     # There are no heartbeats, and a test may stand still in a debugger.
     sql = (
         "SELECT taken::text, (SELECT count(queen.change_visibility(id, lease, '6 hours'))"
-        " FROM json_to_recordset(taken -> 'deliveries') job (id uuid, lease uuid))"
-        " FROM queen.worker_take(NULL, ARRAY[%s::text], NULL, %s::text::integer) taken"
+        " FROM json_to_recordset(taken -> 'deliveries') job (id uuid, lease uuid) WHERE id IS NOT NULL)"
+        " FROM queen.worker_take(NULL, ARRAY[%s::text], ARRAY[%s::text], %s::text::integer, NULL,"
+        " %s::text::jsonb) taken"
     )
-    call: Call[str] = Call(sql, [handler.queue, str(handler.batch_size or 1)], _calls.first_value)
+    options = {"test": True, "batch_size": handler.batch_size or 1, "max_messages": handler.batch_size or 1}
+    params = [handler.queue, handler.group, str(handler.leases_per_task), to_json(options)]
+    result = await _checked(run, Call(sql, params, _calls.first_value))
+    return [HandlerLease(handler, taken) for taken in result["deliveries"]]
+
+
+async def _declare_groups(run: _Run, handlers: list[Handler]) -> None:
+    if sources := [source_of(handler) for handler in handlers if handler.group is not None]:
+        sql = "SELECT queen.worker_declare(NULL, %s::text::jsonb)::text"
+        await _checked(run, Call(sql, [to_json({"sources": sources})], _calls.first_value))
+
+
+async def _checked(run: _Run, call: Call[str]) -> Result:
     result: Result = json.loads(await run(call))
     for problem in result["problems"]:
         raise (NotAllowed if problem["sqlstate"] == "42501" else Error)(problem["error"])
-    return [HandlerLease(handler, taken) for taken in result["deliveries"]]
+    return result
 
 
 def _report(leases: list[HandlerLease]) -> Call[Any]:
@@ -174,14 +228,19 @@ async def _run_jobs(
     scheduled: bool,
     raise_errors: bool,
     replay: bool,
+    mishaps: _Mishaps,
 ) -> int:
-    handlers = [handler for handler in app._handlers_of(queues) if handler.group is None]
-    if not handlers:
-        warn("run_jobs has no handler of a work queue to run. For a log, commit and run Worker(app, burst=True)")
-    for handler in handlers if scheduled else ():
-        for job in await run(_calls.list_jobs(handler.queue, "scheduled, retrying, waiting")):
+    if not (handlers := app._handlers_of(queues)):
+        warn("run_jobs has no handler to run: import the modules that add them to the app")
+    await _declare_groups(run, handlers)
+    work_queues = [handler.queue for handler in handlers if handler.group is None]
+    for queue in work_queues if mishaps.cancel_at or mishaps.time_out else ():
+        for job in await run(_calls.list_jobs(queue, "waiting")):
+            await mishaps.meet_waiting(run, queue, str(job.id))
+    for queue in work_queues if scheduled else ():
+        for job in await run(_calls.list_jobs(queue, "scheduled, retrying, waiting")):
             if job.state != "waiting" or (job.wait_reason in ("sleep", "signal") and job.wait_until):
-                await run(_calls.run_job(handler.queue, job.id))
+                await run(_calls.run_job(queue, job.id))
     # A job that has failed or is postponed runs again only after Retry(0). So the count does not depend on the speed of
     # the test, and Postpone(0) does not run forever.
     resting: set[str] = set()
@@ -192,28 +251,36 @@ async def _run_jobs(
             before = count + len(taken_again)
             for handler in handlers:
                 taken = await _take(run, handler)
-                taken_again += [lease for lease in taken if _first_id(lease) in resting]
-                if leases := [lease for lease in taken if _first_id(lease) not in resting]:
-                    await _run_task(conn, run, resolve, Task(handler, leases), raise_errors, replay)
-                count += len(leases)
-                resting.update(_first_id(lease) for lease in leases if not _may_run_again(lease))
+                taken_again += [lease for lease in taken if _next_id(lease) in resting]
+                if leases := [lease for lease in taken if _next_id(lease) not in resting]:
+                    await _run_task(conn, run, resolve, Task(handler, leases), raise_errors, replay, mishaps)
+                count += sum(map(_attempts_in, leases))
+                resting.update(_next_id(lease) for lease in leases if not _may_run_again(lease))
     finally:
         if taken_again:
             await run(_report(taken_again))
+    mishaps.check_met()
     return count
 
 
-def _first_id(lease: HandlerLease) -> str:
-    return lease.taken.get("id") or lease.contents[0].id
+def _next_id(lease: HandlerLease) -> str:
+    """The id of the job, or of the first message that is not done."""
+    return lease.taken.get("id") or lease.contents[min(lease.done, lease.size - 1)].id
+
+
+def _attempts_in(lease: HandlerLease) -> int:
+    return lease.done + (lease.outcome not in (COMPLETED, UNSTARTED)) if lease.contents else 1
 
 
 def _may_run_again(lease: HandlerLease) -> bool:
-    if lease.outcome in (WAITING, STOPPED):
+    if lease.outcome in (WAITING, STOPPED, UNSTARTED):
         return True
     return lease.outcome is not None and lease.outcome.kind == "retry" and lease.outcome.delay == 0
 
 
-async def _handle_with_steps(conn: Connection, run: _Run, resolve: Resolve, task: Task, replay: bool) -> None:
+async def _handle_with_steps(
+    conn: Connection, run: _Run, resolve: Resolve, task: Task, replay: bool, mishaps: _Mishaps
+) -> None:
     """Repeats the calls that a wait has rolled back on its way out, since a worker would have made them elsewhere."""
     calls: list[Call[Any]] = []
     transaction_id = await run(_TRANSACTION_ID)
@@ -229,23 +296,24 @@ async def _handle_with_steps(conn: Connection, run: _Run, resolve: Resolve, task
         return answer
 
     for lease in task.leases:
-        lease.run_step, lease.test = run_step, Test(int(transaction_id), nesting(conn))
+        lease.run_step, lease.test = run_step, Test(int(transaction_id), nesting(conn), mishaps)
     await _handle_in_savepoint(conn, run, resolve, task, replay)
     for lease in task.leases:
-        if lease.outcome is STEP_LOST:
+        if lease.outcome is STEP_LOST and lease.taken["id"] not in mishaps.cancelled:
             lease.outcome = STEP_LOST._replace(exception=Lost(STEP_LOST.text))
         elif lease.outcome is WAITING and lease.steps:
             if (await run(lease.steps.awaiting("any", wait=False)))["outcome"] != "lost":
                 for call in calls:
                     await run(call)
+            await mishaps.meet_waiting(run, task.handler.queue, lease.taken["id"])
 
 
 async def _run_task(
-    conn: Connection, run: _Run, resolve: Resolve, task: Task, raise_errors: bool, replay: bool
+    conn: Connection, run: _Run, resolve: Resolve, task: Task, raise_errors: bool, replay: bool, mishaps: _Mishaps
 ) -> None:
     is_recorded = False
     try:
-        await _handle_with_steps(conn, run, resolve, task, replay)
+        await _handle_with_steps(conn, run, resolve, task, replay, mishaps)
         await run(_report(task.leases))
         is_recorded = True
     finally:
@@ -273,18 +341,22 @@ def run_jobs(
     scheduled: bool = False,
     raise_errors: bool = True,
     replay: bool = False,
+    cancel_at: str | None = None,
+    time_out: str | None = None,
 ) -> int:
-    """Runs the ready jobs in this thread, and those that they enqueue. Returns the number of attempts made.
+    """Runs the ready jobs and events in this thread, and those that they send. Returns the number of attempts made.
 
     With scheduled, the jobs that are scheduled or retrying at the call run, too, and sleeps and the timeouts of signals
     pass. The first error of a handler is raised; without raise_errors it is only recorded. A handler that breaks the
     transaction is undone. With replay, a job starts again between any two steps, as when its worker is stopped.
+    cancel_at and time_out name a step or wait at which each job is cancelled, or which times out.
     """
 
     async def run(call: Call[T]) -> T:
         return execute(conn, call)
 
-    return run_now(_run_jobs(conn, run, _resolve_without_loop, app, queues, scheduled, raise_errors, replay))
+    mishaps = _Mishaps(cancel_at, time_out)
+    return run_now(_run_jobs(conn, run, _resolve_without_loop, app, queues, scheduled, raise_errors, replay, mishaps))
 
 
 async def run_jobs_async(
@@ -295,9 +367,12 @@ async def run_jobs_async(
     scheduled: bool = False,
     raise_errors: bool = True,
     replay: bool = False,
+    cancel_at: str | None = None,
+    time_out: str | None = None,
 ) -> int:
     """Like run_jobs, on an asynchronous connection."""
-    return await _run_jobs(conn, partial(execute_async, conn), awaited, app, queues, scheduled, raise_errors, replay)
+    run, mishaps = partial(execute_async, conn), _Mishaps(cancel_at, time_out)
+    return await _run_jobs(conn, run, awaited, app, queues, scheduled, raise_errors, replay, mishaps)
 
 
 def _made_up(queue: str, attempt: int, headers: Headers | None) -> dict[str, Any]:

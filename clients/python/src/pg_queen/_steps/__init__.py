@@ -1,6 +1,8 @@
 """The steps and waits of a running job. They are written once, as coroutines that suspend only if is_async."""
 
-from .steps import Framework, JobResult, Steps, Test, Work, supervise
+from .hooks import Framework, Test, Work
+from .limits import to_limits
+from .steps import JobResult, Steps, supervise
 from .store import RunStep, Suspended
 
-__all__ = ["Framework", "JobResult", "RunStep", "Steps", "Suspended", "Test", "Work", "supervise"]
+__all__ = ["Framework", "JobResult", "RunStep", "Steps", "Suspended", "Test", "Work", "supervise", "to_limits"]

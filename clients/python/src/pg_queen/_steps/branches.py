@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import threading
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 Branch: TypeAlias = "asyncio.Task[Any] | None"
 
@@ -13,10 +16,23 @@ PAUSE = 0.005
 PATIENCE = 200
 
 
+class Site(NamedTuple):
+    """Where the handler has called a step or wait."""
+
+    caller: object
+    """Equal for calls that surely come from the same branch of the code."""
+    is_nested: bool
+    is_aside: bool
+    """A replay need not come to it, since it is in another step or beside one."""
+    is_cancellable: bool
+
+
 @dataclass(eq=False, slots=True)
 class Branches:
     root: Branch = None
     """The task of the handler itself."""
+    thread: int = 0
+    """The id of the thread that has called the handler."""
     is_closed: bool = False
     """The handler has ended, so the branches that it has left behind begin nothing more."""
     calls: int = 0
@@ -32,12 +48,21 @@ class Branches:
             self._seen.add(branch)
             branch.add_done_callback(self._seen.discard)
 
+    def site(self, is_nested: bool, is_cancellable: bool) -> Site:
+        caller: object = (asyncio._get_running_loop() and asyncio.current_task()) or threading.get_ident()
+        is_main = caller == (self.root or self.thread)
+        if isinstance(caller, int) and not is_main:  # a pool's thread serves several branches
+            caller = object()
+        is_aside = is_nested or self.calls > 0 or not is_main
+        return Site(caller, is_nested, is_aside, is_cancellable and not is_nested)
+
     @property
     def are_between_calls(self) -> bool:
         """Is a branch at work that may yet come to a step or wait?"""
         return not self._seen <= self.parked.keys()
 
-    async def take_turn(self, rank: int) -> None:
+    @asynccontextmanager
+    async def turn(self, rank: int) -> AsyncIterator[None]:
         """Waits that have ended return in the order of their ends, so that a race has the same winner in each run."""
         self._ranks += (rank,)
         try:
@@ -45,6 +70,7 @@ class Branches:
             while rank > min(self._ranks):
                 await asyncio.sleep(PAUSE)
             await let_results_arrive()
+            yield
         finally:
             self._ranks = tuple(it for it in self._ranks if it != rank)
 

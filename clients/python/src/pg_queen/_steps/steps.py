@@ -7,30 +7,34 @@ import json
 import logging
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
+from functools import partial
 from shlex import quote
-from typing import Any, Concatenate, NamedTuple, NoReturn, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Concatenate, NamedTuple, NoReturn, ParamSpec, TypeVar
 from uuid import UUID
 
 from .._blocks import Blocks
-from .._calls import Call, listed, only_on
+from .._calls import Call, cancel_job, listed, only_on
 from .._codec import seal, unseal
-from .._drivers import Connection, execute, execute_async, nesting
+from .._drivers import Connection, execute, execute_async
 from .._encoding import Duration, interval, to_choice, to_json, to_name
 from .._flows import flow_json
+from .._saved_errors import pack_error, unpack_error
 from .._using import Transaction, called
-from .._values import pack, pack_error, unpack, unpack_error
-from .._verdicts import Fail
+from .._values import pack, unpack
+from .._verdicts import Cancelled, Fail, Postpone
 from ..errors import EncodeError, OutcomeUnknown, WrongNode, describe, sqlstate
-from .branches import PATIENCE, PAUSE, Branch, Branches, cancel_later, current, let_results_arrive
+from .branches import PATIENCE, PAUSE, Branch, Branches, Site, cancel_later, current, let_results_arrive
+from .failures import Failure, Failures, Point, is_cancellation
+from .hooks import Framework, Test, Work
+from .limits import Limits, overrun, within
 from .store import Store, Suspended, json_call
 from .writes import connections_near, has_writes
 
 P = ParamSpec("P")
 T = TypeVar("T")
-Work: TypeAlias = Callable[..., Any]
 
 _ADD_CHILDREN = "SELECT count(*)::text FROM queen.enqueue_children({}, %s::text::jsonb, %s::text::jsonb)"
 _IS_OPEN = "SELECT (txid_status(%s::text::bigint) = 'in progress')::text"
@@ -51,57 +55,46 @@ class JobResult:
     result: Any
 
 
-class Framework:
-    """What an integration adds to the steps of its jobs."""
+class _Try(NamedTuple):
+    """A step whose work is under way."""
 
-    own_transaction = "use job.transaction(name, function, using=...), which opens one for the step"
-
-    def perform(
-        self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool, is_async: bool
-    ) -> Awaitable[Any]:
-        return steps.perform(name, work, own, is_async, current(is_async))
-
-    def check_children(self, jobs: list[object]) -> None:
-        pass
-
-    def read_result(self, stored: Any) -> Any:
-        return stored
-
-
-class Test(NamedTuple):
-    """The transaction of a test helper, which does not count as the handler's."""
-
-    transaction_id: int
-    nesting: tuple[object, object]
-
-    def is_nested(self, conn: Connection) -> bool:
-        """Has the handler opened a block of its own on the test's connection?"""
-        identity, depth = nesting(conn)
-        return identity == self.nesting[0] and depth != self.nesting[1]
-
-
-class _Failure(NamedTuple):
-    step: str
-    number: int
-    error: BaseException
-    branch: Branch = None
-    seconds: float = 0
+    site: Site
+    is_last: bool | None
+    """None unless the step has its own max_attempts."""
 
 
 _PLAIN = Framework()
+_AT_ONCE = nullcontext()
 _IN_STEP: ContextVar[tuple[Steps, str, Transaction | None] | None] = ContextVar("pg_queen_step", default=None)
+_CANCELLABLE: ContextVar[tuple[Steps, ...]] = ContextVar("pg_queen_cancellable", default=())
+
+
+class _Cancellable:
+    """contextlib.contextmanager would fail on an error that is a frozen dataclass."""
+
+    def __init__(self, steps: Steps) -> None:
+        self._steps = steps
+
+    def __enter__(self) -> None:
+        self._token = _CANCELLABLE.set((*_CANCELLABLE.get(), self._steps))
+
+    def __exit__(self, *_: object) -> None:
+        _CANCELLABLE.reset(self._token)
 
 
 def _claiming(
-    act: Callable[Concatenate[Steps, str, bool, P], Awaitable[T]],
+    act: Callable[Concatenate[Steps, str, bool, Site, P], Awaitable[T]],
 ) -> Callable[Concatenate[Steps, str, bool, P], Coroutine[Any, Any, T]]:
     """The rules that steps and waits have in common."""
     is_signal = act.__name__ == "wait_for_signal"
 
     async def claimed(self: Steps, name: str, is_async: bool, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        is_cancellable = self in _CANCELLABLE.get() and not self.is_cleaning_up
+        site = self.branches.site(self.current_step is not None, is_cancellable)
         while is_async and self.waits_in_progress:
             await asyncio.sleep(PAUSE)
-        if self.end or self.refusal or self._branches.is_closed or (self.cancelled and self.cancelled.is_set()):
+        has_ended = self.end or self.refusal or self.retried or self.branches.is_closed
+        if has_ended or (self.cancelled and self.cancelled.is_set()):
             self._late_calls += 1
             if self.is_stuck:  # it must leave the event loop and the processor to others
                 await _pause(0.1, is_async)
@@ -116,19 +109,21 @@ def _claiming(
         if name in self._rounds and not (is_signal and self._rounds[name]):
             raise ValueError(f"this job already has a step named {name!r}: in a loop, add the item to the name")
         self._rounds[name] = self._rounds.get(name, 0) + is_signal
-        self._branches.begin_call(is_async)
+        self._failures.note_call((name, self._rounds[name] or 1))
+        self.branches.begin_call(is_async)
         try:
-            return await act(self, name, is_async, *args, **kwargs)
+            return await act(self, name, is_async, site, *args, **kwargs)
         except BaseException as error:
-            if (rounds := self._rounds.pop(name, 0)) > 1:  # the handler may try it again
+            # The handler may try it again. But a cancelled wait has ended, so the next one is another round.
+            if not (is_signal and isinstance(error, Cancelled)) and (rounds := self._rounds.pop(name, 0)) > 1:
                 self._rounds[name] = rounds - 1
             # Trouble with the server or the codec is no failure of the step, and a replay would not see it.
-            is_foreign = not any(error is it.error for it in self._failures)
+            is_foreign = id(error) not in self._failures.by_error and not isinstance(error, Cancelled)
             if isinstance(error, Exception) and is_foreign:
                 self.refusal = self.refusal or error
             raise
         finally:
-            self._branches.calls -= 1
+            self.branches.calls -= 1
 
     return claimed
 
@@ -138,17 +133,26 @@ class Steps(Store):
     framework: Framework = _PLAIN
     test: Test | None = None
     is_stopping: Callable[[], bool] = bool
-    on_reset: Callable[[], None] | None = None
-    """Only after a failed attempt: called when a step has made the attempts count anew."""
+    taken: dict[str, Any] = field(default_factory=dict)
+    """The delivery, whose "is_last" follows the steps."""
+    has_one_attempt: bool = False
+    deadlines: dict[str, tuple[float, str]] = field(default_factory=dict)
+    """For the worker to watch: when the limit of each plain step under way ends, and the error's text."""
+    watch_by: Callable[[float], None] | None = None
     is_one_transaction: bool = False
     refusal: Exception | None = None
     """Decides the outcome, even if the handler catches it."""
+    retried: Exception | None = None
+    """The error of a step that has attempts left. It ends this one, and the handler does not see it."""
+    is_cleaning_up: bool = False
+    """The handler has got Cancelled, so the job will end as cancelled."""
     has_worked: bool = False
     waits_in_progress: int = 0
-    _branches: Branches = field(default_factory=Branches)
+    branches: Branches = field(default_factory=Branches)
     _rounds: dict[str, int] = field(default_factory=dict)  # the names in use; 0 unless it is that of a signal
-    _failures: tuple[_Failure, ...] = ()  # all that the handler has got
-    _unsaved: tuple[_Failure, ...] = ()
+    _failures: Failures = field(default_factory=Failures)
+    _tries: dict[str, _Try] = field(default_factory=dict)
+    _used_up: str | None = None  # the step whose last attempt has failed, until that failure is saved
     _transactions: tuple[Transaction, ...] = ()  # of the steps in progress
     _late_calls: int = 0
 
@@ -161,89 +165,142 @@ class Steps(Store):
     def is_stuck(self) -> bool:
         return self._late_calls > _MOST_LATE_CALLS and not self.is_in_batch
 
+    def cancellable(self) -> _Cancellable:
+        return _Cancellable(self)
+
     @_claiming
-    async def step(self, name: str, is_async: bool, work: Work, own: Transaction | None, is_atomic: bool) -> Any:
+    async def step(
+        self,
+        name: str,
+        is_async: bool,
+        site: Site,
+        work: Work,
+        own: Transaction | None,
+        is_atomic: bool,
+        limits: Limits,
+    ) -> Any:
         if not callable(work):  # it was probably called already, and each retry would call it again
             self.refuse(f"step {name!r} needs a function, such as a lambda, not a {type(work).__name__}")
-        outcome, stored = await self._replay(name, is_async) if self.has_steps else ("absent", None)
+        outcome, stored = await self._replay(name, is_async, site) if self.has_steps else ("absent", None)
         if outcome == "absent":
-            if self._unsaved:
-                await self._go_on(name, is_async)
-            if self.is_stopping() and not (self.is_in_batch or self.current_step):
+            await self._go_on((name, 1), is_async, site)
+            if self.is_stopping() and not (self.is_in_batch or site.is_nested):
                 self._unwind("stopped")
-            stored = await self.framework.perform(self, name, work, own, is_atomic, is_async)
+            is_announced = self.run and (site.is_cancellable or limits.max_attempts)
+            is_last = await self._begin(name, is_async, site, limits.max_attempts) if is_announced else None
+            if self.test and self.test.mishaps.times_out(self.job_id, (name, 1), False):
+                work = partial(self._time_out, overrun(name, limits.seconds), is_async)
+            elif limits.seconds and self.run and not self.test:
+                work = partial(within if is_async else self._watched, name, limits.seconds, work)
+            self._tries[name] = _Try(site, is_last)
+            try:
+                stored = await self.framework.perform(self, name, work, own, is_atomic, is_async)
+            finally:
+                del self._tries[name]
             self.has_worked = True
-            if self.on_reset:
-                self.on_reset()
+            if self.run:
+                self._set_last(self.has_one_attempt)  # the attempts count anew
         return unpack(name, unseal(self.codec, stored))
 
     @_claiming
-    async def sleep(self, name: str, is_async: bool, duration: Duration) -> None:
+    async def sleep(self, name: str, is_async: bool, site: Site, duration: Duration) -> None:
         if self.run:
-            await self._wait(name, duration, is_async, "signalled", sleep=True)
+            await self._wait(name, duration, is_async, site, "signalled", sleep=True)
 
     @_claiming
-    async def wait_for_signal(self, name: str, is_async: bool, timeout: Duration | None) -> Any:
+    async def wait_for_signal(self, name: str, is_async: bool, site: Site, timeout: Duration | None) -> Any:
         again = {"round": self._rounds[name]} if self._rounds[name] > 1 else {}
-        outcome, stored = await self._wait(name, timeout, is_async, "signalled", **again)
+        outcome, stored = await self._wait(name, timeout, is_async, site, "signalled", **again)
         value = unseal(self.codec, stored)
         return None if outcome == "timed_out" else True if value is None else value
 
     @_claiming
     async def children(
-        self, name: str, is_async: bool, jobs: Iterable[object], on_failure: str | None, timeout: Duration | None
+        self,
+        name: str,
+        is_async: bool,
+        site: Site,
+        jobs: Iterable[object],
+        on_failure: str | None,
+        timeout: Duration | None,
     ) -> list[JobResult]:
-        options = None if on_failure is None else to_json({"on_failure": to_choice(on_failure, "run", "wait")})
-        outcome, page = await self._recall((name, 1, False), is_async, "absent", "pending", "ended", "timed_out")
+        options: dict[str, object] = {"cancellable": True} if site.is_cancellable else {}
+        if on_failure is not None:
+            options["on_failure"] = to_choice(on_failure, "run", "wait")
+        outcomes = "absent", "pending", "ended", "timed_out", "cancelled"
+        outcome, page = await self._recall((name, 1, False), is_async, *outcomes)
         if outcome == "absent":
             self._check_can_wait(name)
-            await self._go_on(name, is_async)
+            await self._go_on((name, 1), is_async, site)
             self.framework.check_children(elements := listed(jobs))
             text = flow_json(elements, self.queue, self.codec)
             if self.node is not None and self.commits.steps:  # a proxy cannot check the lease
                 await self._look(name, is_async)
             step, params = self._step(name, is_checked=self.node is None)
-            call = json_call(_ADD_CHILDREN.format(step), *params, text, options)
+            call = json_call(_ADD_CHILDREN.format(step), *params, text, to_json(options) if options else None)
             await self._run(replace(call, route=("flow", ())), is_async)
             self.commits.steps.add((name, None))
-        if page is None:
-            _, page = await self._wait(name, timeout, is_async, "ended")
+        if outcome not in ("ended", "timed_out"):
+            _, page = await self._wait(name, timeout, is_async, site, "ended")
         return await self._results(name, page, is_async)
 
     async def needs(self, is_async: bool) -> dict[str, JobResult]:
         if not self.has_steps:
             return {}
-        self._branches.begin_call(is_async)
+        site = self.branches.site(self.current_step is not None, False)
+        self._failures.note_call(("needs", 1))
+        self.branches.begin_call(is_async)
         try:
             _, page = await self._look("needs", is_async, "ended", "timed_out", "pending")
             if page is None:
-                _, page = await self._wait("needs", None, is_async, "ended")
+                _, page = await self._wait("needs", None, is_async, site, "ended")
             return {str(it.name): it for it in await self._results("needs", page, is_async)}
         finally:
-            self._branches.calls -= 1
+            self.branches.calls -= 1
+
+    async def had_passed(self, name: str, is_async: bool) -> bool:
+        if not (name := to_name(name)):
+            raise ValueError("had_passed needs a name")
+        while is_async and self.waits_in_progress:
+            await asyncio.sleep(PAUSE)
+        self.branches.begin_call(is_async)
+        try:
+            await self._load(is_async)
+            if self.run and name not in self.passed:
+                options = {"replaying": True} if self.last and self.last not in self._failures.called else {}
+                self.passed[name] = await self._run(self._asking("had_passed", name, **options), is_async)
+        except Exception as error:  # a replay would not see it
+            self.refusal = self.refusal or error
+            raise
+        finally:
+            self.branches.calls -= 1
+        return self.passed.get(name, False)
 
     def verdict(self, error: BaseException | None) -> BaseException | None:
         """Returns what counts as the handler's exception. A retry would only replay a saved failure."""
-        if self.refusal or not (error and self._failures):
-            return self.refusal or error
-        # A replayed error lacks the attributes that could not be saved.
-        pending, causes = [error, error.__context__ if isinstance(error, AttributeError) else None], set()
-        for cause in pending:
-            if isinstance(cause, BaseException) and id(cause) not in causes:
-                causes.add(id(cause))
-                inner = getattr(cause, "exceptions", None)  # of a TaskGroup
-                pending += cause.__cause__, *(inner if isinstance(inner, tuple) else ())
-        for failure in self._failures:
-            if id(failure.error) in causes and failure not in self._unsaved:
-                summary = describe(error).partition("\n")[0]
-                self.refusal = Fail(
-                    f"step {failure.step!r} failed earlier and the job continued, so a retry would replay this error:"
-                    f" {summary}\nTo run the step again, use queen.forget_failure, or queen dead"
-                    f" {quote(self.queue)} {self.job_id} --retry --forget {quote(failure.step)}"
-                )
-                self.refusal.__cause__ = error
-                return self.refusal
-        return error
+        if self.retried or self.refusal:
+            return self.retried or self.refusal
+        if error is None or (self.is_cleaning_up and is_cancellation(error)):
+            if not self.end and (text := self._failures.other_way(None)):
+                self.refusal = Fail(text)
+        elif failure := self._failures.saved_cause(error):
+            summary = describe(error).partition("\n")[0]
+            self.refusal = Fail(
+                f"step {failure.step!r} failed earlier and the job continued, so a retry would replay this error:"
+                f" {summary}\nTo run the step again, use queen.forget_failure, or queen dead"
+                f" {quote(self.queue)} {self.job_id} --retry --forget {quote(failure.step)}"
+            )
+            self.refusal.__cause__ = error
+        else:
+            return error
+        return self.refusal
+
+    def check_can_complete(self) -> None:
+        """For a handler that completes its job itself."""
+        if self.retried or self.refusal:
+            self._stop("has failed, and cannot go on")
+        if text := self._failures.other_way(None):
+            self.refuse(text)
 
     async def skipped_wait(self, is_async: bool) -> str | None:
         """For a handler that has returned: names the wait that has woken the job, unless it has come back to that."""
@@ -259,62 +316,135 @@ class Steps(Store):
         raise self.refusal from cause
 
     def _check_goes_on(self) -> None:
-        if self.refusal:
+        if self.refusal or self.retried:
             self._stop("has failed, and cannot go on")
         is_nested = self.current_step is not None  # a step under way may finish
         if self.end and not (is_nested and self.end == "stopped"):
             self._unwind(self.end)
         if self.cancelled and self.cancelled.is_set():
             self._stop("was told to stop")
-        if self._branches.is_closed and not is_nested:
+        if self.branches.is_closed and not is_nested:
             self._stop("has left its handler")
 
-    def _next_number(self, name: str) -> int:
-        return 1 + sum(it.step == name for it in self._failures)
+    def _set_last(self, is_last: bool) -> None:
+        if is_last:
+            self.taken["is_last"] = True
+        else:
+            self.taken.pop("is_last", None)
 
-    async def _replay(self, name: str, is_async: bool) -> tuple[str, Any]:
+    def _cancellation(self) -> Cancelled:
+        self.is_cleaning_up = True
+        return Cancelled(f"job {self.job_id} was cancelled")
+
+    def _end_attempt(self, error: Exception, is_nested: bool) -> NoReturn:
+        self.retried = self.retried or error
+        if is_nested:  # the outer step must not be saved, even if it catches everything
+            self.refusal = error
+        self._stop("has failed, and will be tried again")
+
+    async def _replay(self, name: str, is_async: bool, site: Site) -> tuple[str, Any]:
         """Raises the step's next failure, if that is saved."""
-        outcome, stored = await self._recall((name, number := self._next_number(name), True), is_async)
-        if outcome == "failed":
-            error: BaseException = unpack_error(saved := unseal(self.codec, stored))
+        outcome, stored = await self._recall(key := (name, self._failures.next_number(name), True), is_async)
+        if outcome in ("failed", "cancelled"):
+            saved = unseal(self.codec, stored) if outcome == "failed" else {}
+            error: BaseException = unpack_error(saved) if outcome == "failed" else self._cancellation()
             try:
                 if is_async and "cancelled_after" in saved:  # the handler gets the time to cancel it again
                     await asyncio.sleep(saved["cancelled_after"] + PATIENCE * PAUSE)
             except asyncio.CancelledError as cancellation:
                 error = cancellation
-            self._failures += (_Failure(name, number, error),)
+            then = (await self._load(is_async))[key].get("then") or ()
+            self._failures.add_saved(Failure(name, key[1], error, site), then)
             raise error
         return await self._recall((name, 1, False), is_async, "saved", "absent")
 
-    async def _go_on(self, name: str, is_async: bool) -> None:
+    async def _begin(self, name: str, is_async: bool, site: Site, max_attempts: int | None) -> bool | None:
+        """Tells the server of a step before its work. With max_attempts, returns whether this is the last one."""
+        number, earlier = self._failures.first_unsaved_number(name), self.commits.before(name)
+        options = {"cancellable": site.is_cancellable, "max_attempts": max_attempts, "failure": number}
+        given = {option: value for option, value in options.items() if value}
+        answer = await self._run(self._asking("begin_step", name, **given), is_async)
+        if answer == "lost":
+            self._unwind("lost")
+        if answer == "cancelled":
+            self.commits.note(name, earlier, True, number)
+            self._failures.add_saved(Failure(name, number, error := self._cancellation(), site))
+            raise error
+        if max_attempts:
+            self._set_last(answer == "last_attempt")
+        return answer == "last_attempt" if max_attempts else None
+
+    def _watched(self, name: str, limit: float, work: Work, *args: object) -> Any:
+        """Nothing can stop a thread, so the worker interrupts the whole handler, as at the job's time limit."""
+        self.deadlines[name] = (deadline := time.monotonic() + limit), overrun(name, limit)
+        try:
+            if self.watch_by:
+                self.watch_by(deadline)
+            return work(*args)
+        finally:
+            del self.deadlines[name]
+
+    def _time_out(self, text: str, is_async: bool, *_: object) -> NoReturn:
+        """Takes the place of a step's work in a test."""
+        if is_async:
+            raise asyncio.TimeoutError(text)
+        self._end_attempt(TimeoutError(text), True)
+
+    async def _go_on(self, point: Point, is_async: bool, site: Site) -> None:
+        """Precedes a new step, new children or an unfinished wait."""
+        if self._failures.expected and not site.is_nested:
+            await self._check_way(point, is_async, site)
+        if self._failures.unsaved:
+            await self._save_failures(point, is_async, site)
+        if self.test and self.test.mishaps.cancels(self.job_id, point):
+            await self._run(cancel_job(self.queue, self.job_id), is_async)
+            await self._look(point[0], is_async, round=point[1])  # the job is lost unless it has asked for cleanup
+
+    async def _check_way(self, point: Point, is_async: bool, site: Site) -> None:
+        for _ in range(PATIENCE):  # another branch may still be on its way from its failure
+            if all(it.site.caller == site.caller for it in self._failures.expected.copy().values()):
+                break
+            await _pause(PAUSE, is_async)
+            self._check_goes_on()
+        if text := self._failures.other_way(point):
+            self.refuse(text)
+
+    async def _save_failures(self, point: Point, is_async: bool, site: Site) -> None:
         """Saves the failures that the handler has gone past, so that each later run takes the same way."""
 
-        def passed() -> list[_Failure]:
-            return [it for it in self._unsaved if it.step != name]
+        def passed() -> list[Failure]:
+            return [it for it in self._failures.unsaved if it.step != point[0]]
 
         if not (passed() and self.run):
             return
         # The error of another branch may be on its way out of the handler, for an ordinary retry.
-        branch, root = current(is_async), self._branches.root
+        branch, root = current(is_async), self.branches.root
         is_beside = branch is not root if is_async else root and not asyncio._get_running_loop()
         for _ in range(PATIENCE if is_beside else 0):
-            if self._branches.is_closed or (branch and all(it.branch is branch for it in passed())):
+            if self.branches.is_closed or (branch and all(it.branch is branch for it in passed())):
                 break
             await _pause(PAUSE, is_async)
         self._check_goes_on()
         for failure in passed():
             text = str(seal(self.codec, pack_error(failure.error, failure.seconds))[0])
             earlier = self.commits.before(failure.step)
-            saved = await self._run(self._saving(failure.step, text, failure=failure.number), is_async)
+            options: dict[str, Any] = {"failure": failure.number, **_aside(failure.site)}
+            if failure.site.caller == site.caller and not (failure.site.is_nested or site.is_nested):
+                options["next"] = {"step": point[0], "round": point[1]}
+            saved = await self._run(self._saving(failure.step, text, **options), is_async)
             self.commits.note(failure.step, earlier, bool(saved), failure.number)
             if not saved:
                 await self._look(failure.step, is_async, "failed", failure=failure.number)
-            self._unsaved = tuple(it for it in self._unsaved if it is not failure)
+            self._failures.unsaved = tuple(it for it in self._failures.unsaved if it is not failure)
+            if failure.step == self._used_up:
+                self._used_up = None
+                self._set_last(self.has_one_attempt)
 
     async def perform(self, name: str, function: Work, own: Transaction | None, is_async: bool, branch: Branch) -> Any:
         """Does the step's work, and returns what is saved."""
         if (outer := _IN_STEP.get()) and outer[0] is self and outer[2]:
             self.refuse(f"step {name!r} is in the transaction of step {outer[1]!r}, which could undo it: move it out")
+        site, is_last = self._tries[name]
         token, start = _IN_STEP.set((self, name, own)), time.monotonic()
         try:
             if own:
@@ -326,9 +456,14 @@ class Steps(Store):
             if own and own.saved and not own.has_joined:
                 self.commits.forget(name)
             if not (own and await self._has_committed(own, name, error, is_async)):
-                failure = _Failure(name, self._next_number(name), error, branch, time.monotonic() - start)
-                self._failures += (failure,)
-                self._unsaved += (failure,)
+                is_final = isinstance(error, Fail) or self.refusal
+                if is_last is not None and isinstance(error, Exception) and not is_final:
+                    self._set_last(is_last)  # another step may have changed it
+                    if not is_last or isinstance(error, Postpone):
+                        self._end_attempt(error, site.is_nested)
+                    self._used_up = name
+                number = self._failures.next_number(name)
+                self._failures.add_unsaved(Failure(name, number, error, site, branch, time.monotonic() - start))
                 raise
         finally:
             _IN_STEP.reset(token)
@@ -339,7 +474,7 @@ class Steps(Store):
         text = value if own else self._text(name, value)
         try:
             earlier = self.commits.before(name)
-            saved = await self._run(self._saving(name, text), is_async) if self.run else text
+            saved = await self._run(self._saving(name, text, **_aside(site)), is_async) if self.run else text
             self.commits.note(name, earlier, bool(saved))
         except Exception as error:
             if sqlstate(error) == "54000":
@@ -349,7 +484,7 @@ class Steps(Store):
         return _decode(saved)[0] if saved else (await self._look(name, is_async, "saved"))[1]
 
     async def _work(self, name: str, function: Work, own: Transaction | None, is_async: bool) -> Any:
-        near = connections_near(function, self._branches.root) if self.run else []
+        near = connections_near(function, self.branches.root) if self.run else []
         if near and own:  # those from before are not the step's
             near = [it for it in near if it is not own.conn and not await has_writes(it, is_async, None)]
         elif near:
@@ -400,7 +535,8 @@ class Steps(Store):
             text = self._text(name, await self._work(name, work, own, is_async), own)
             if self.run and not (self.test and own.is_borrowed):  # only the test's connection may see the job
                 earlier = self.commits.before(name)
-                answer = await run(self._saving(name, text, "json_build_array(result, txid_current())"))
+                options = _aside(self._tries[name].site)
+                answer = await run(self._saving(name, text, "json_build_array(result, txid_current())", **options))
                 self.commits.note(name, earlier, bool(answer))
                 own.saved = json.loads(answer) if answer else self._unwind("lost")
         return text
@@ -432,17 +568,33 @@ class Steps(Store):
             self.refuse(f"the wait {name!r} is inside a step, whose work it would repeat: move it out")
 
     async def _wait(
-        self, name: str, timeout: Duration | None, is_async: bool, expected: str, **options: Any
+        self, name: str, timeout: Duration | None, is_async: bool, site: Site, expected: str, **options: Any
     ) -> tuple[str, Any]:
         self._check_can_wait(name)
-        key, branch, parked = (name, options.get("round", 1), False), current(is_async), self._branches.parked
-        if loaded := await self._load(is_async):
-            outcome, stored = await self._recall(key, is_async, "absent", "pending", expected, "timed_out")
-            if outcome not in ("absent", "pending"):
-                if branch and branch is not self._branches.root:
-                    await self._branches.take_turn(list(loaded).index(key))
-                return outcome, stored
-        await self._go_on(name, is_async)
+        point, ends = (name, options.get("round", 1)), (expected, "timed_out", "cancelled")
+        outcome, stored = await self._recall_wait(point, is_async, ends)
+        if outcome not in ends:
+            await self._go_on(point, is_async, site)
+            if self.test and outcome == "absent" and self.test.mishaps.times_out(self.job_id, point, True):
+                timeout = 0
+            if site.is_cancellable:
+                options["cancellable"] = True
+            outcome, stored = await self._await(name, timeout, is_async, ends, options)
+        if outcome == "cancelled":
+            raise self._cancellation()
+        return outcome, stored
+
+    async def _recall_wait(self, point: Point, is_async: bool, ends: tuple[str, ...]) -> tuple[str, Any]:
+        """A branch keeps its turn while it reads a signal, or the speed of that call would decide a race."""
+        known = (await self._load(is_async)).get(key := (*point, False))
+        is_branch = is_async and current(True) is not self.branches.root
+        async with self.branches.turn(known["rank"]) if is_branch and known and known["outcome"] in ends else _AT_ONCE:
+            return await self._recall(key, is_async, "absent", "pending", *ends)
+
+    async def _await(
+        self, name: str, timeout: Duration | None, is_async: bool, ends: tuple[str, ...], options: dict[str, Any]
+    ) -> tuple[str, Any]:
+        branch, parked = current(is_async), self.branches.parked
         parked[branch] = {"step": name, "timeout": interval(timeout), **options}
         try:
             if is_async:
@@ -453,7 +605,7 @@ class Steps(Store):
             try:
                 answer = await self._run(self.awaiting(name, timeout, **options), is_async)
                 # Until this has noted that the job waits, the worker's thread would take the lease's end for a loss.
-                return self._read(name, answer, expected, "timed_out")
+                return self._read(name, answer, *ends)
             finally:
                 self.waits_in_progress -= 1
         finally:
@@ -461,7 +613,7 @@ class Steps(Store):
 
     async def _until_all_wait(self) -> None:
         """Once the delivery has ended, no other branch could save a step or begin a wait."""
-        branches, idle = self._branches, 0
+        branches, idle = self.branches, 0
         is_branch = current(True) is not branches.root
         while True:
             await let_results_arrive()
@@ -484,6 +636,10 @@ class Steps(Store):
             _, page = await self._look(name, is_async, "ended", "timed_out", after=page["resume_after"])
 
 
+def _aside(site: Site) -> dict[str, Any]:
+    return {"aside": True} if site.is_aside else {}
+
+
 async def _pause(seconds: float, is_async: bool) -> None:
     await asyncio.sleep(seconds) if is_async else time.sleep(seconds)
 
@@ -491,11 +647,11 @@ async def _pause(seconds: float, is_async: bool) -> None:
 async def supervise(handler: Awaitable[T], of_jobs: Sequence[Steps]) -> T:
     """Awaits an async handler, and then the steps that it has left under way, which could not be saved later."""
     for steps in of_jobs:
-        steps._branches.root = current(True)
+        steps.branches.root = current(True)
     try:
         return await handler
     finally:
         for steps in of_jobs:
-            steps._branches.is_closed = True
-        while any(it._branches.calls and not (it.cancelled and it.cancelled.is_set()) for it in of_jobs):
+            steps.branches.is_closed = True
+        while any(it.branches.calls and not (it.cancelled and it.cancelled.is_set()) for it in of_jobs):
             await asyncio.sleep(PAUSE)

@@ -71,6 +71,10 @@ class Store:
     """Decides the outcome, even if the handler catches Suspended."""
     woken_by: Key | None = None
     """The wait that has woken the job, until the handler comes back to it."""
+    last: tuple[str, int] | None = None
+    """The furthest step or wait that earlier runs came to, and its round."""
+    passed: dict[str, bool] = field(default_factory=dict)
+    """The answers of had_passed."""
     _loaded: dict[Key, dict[str, Any]] | None = None
     _is_loading: bool = False
 
@@ -89,8 +93,13 @@ class Store:
         step, params = self._step(name)
         return Call(_save_sql(step, answer), (*params, to_json(options) if options else None, text), _first_value)
 
+    def _asking(self, function: str, name: str, **options: Any) -> Call[Any]:
+        step, params = self._step(name)
+        sql = f"SELECT to_json(queen.{function}({step}, %s::text::jsonb))::text"
+        return json_call(sql, *params, to_json(options) if options else None)
+
     async def _load(self, is_async: bool) -> Mapping[Key, dict[str, Any]]:
-        """Returns the steps of earlier runs in the order of their writing."""
+        """Returns the steps of earlier runs, each with its rank in the order of their writing."""
         if not self.has_steps:
             return {}
         while is_async and self._is_loading:
@@ -103,6 +112,11 @@ class Store:
                 self._is_loading = False
             if answer.get("lost"):
                 self._unwind("lost")
+            for rank, it in enumerate(answer["steps"]):
+                it["rank"] = rank
+            self.passed.update(answer.get("passed") or {})
+            if (last := answer.get("last")) and last["step"] != "needs":  # the handler need not call that
+                self.last = last["step"], last["round"]
             self._loaded = {(it["step"], it["round"], it["kind"] == "failure"): it for it in answer["steps"]}
             if (wait := answer.get("woken_by")) and wait["step"] != "needs":
                 self.woken_by = wait["step"], wait["round"], False

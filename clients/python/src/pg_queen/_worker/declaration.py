@@ -27,12 +27,12 @@ class Refused(Error):
 def declaration_of(app: App, handlers: Sequence[Handler], library: str, name: str, slots: int) -> dict[str, Any]:
     return {
         **identity(library, name, slots),
-        "sources": [_source(handler) for handler in handlers],
+        "sources": [source_of(handler) for handler in handlers],
         "cron": {"headers": app._rule_mark, "rules": app._declared_rules(handlers[0].codec)},
     }
 
 
-def _source(handler: Handler) -> dict[str, Any]:
+def source_of(handler: Handler) -> dict[str, Any]:
     source: dict[str, Any] = {"queue": handler.queue}
     if handler.group is not None:
         source.update(group=handler.group, start=handler.start)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import repeat
 from time import monotonic
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from .._app import Handler
 from .._own_commits import OwnCommits
@@ -38,6 +38,9 @@ class HandlerLease(Lease):
     run_step: RunStep | None = None
     test: Test | None = None
     is_stopping: Callable[[], bool]
+    thread = 0
+    """The id of the thread that calls its handler."""
+    watch_by: Callable[[float], None] | None = None
     steps: Steps | None = None
     """Most jobs have none, so open_steps makes them on demand."""
 
@@ -85,7 +88,9 @@ class HandlerLease(Lease):
             self.run_step, taken["id"], taken["lease"], handler.queue, self.node, handler.codec, self.cancelled,
             self.commits, "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None,
         )
-        new.test, new.is_stopping = self.test, self.is_stopping
+        new.test, new.is_stopping, new.watch_by = self.test, self.is_stopping, self.watch_by
+        new.taken, new.has_one_attempt = cast("dict[str, Any]", taken), "is_last" in taken and taken["attempt"] == 1
+        new.branches.thread = self.thread
         steps: Steps = vars(self).setdefault("steps", new)  # two threads of a handler may come here at once
         return steps
 

@@ -9,13 +9,14 @@ import base64
 import contextvars
 import inspect
 import math
+import threading
 import time
 import traceback
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
-from functools import lru_cache, partial
-from typing import Any, TypeAlias, TypeVar
+from functools import lru_cache
+from typing import Any, TypeAlias, TypeVar, cast
 
 from .. import _calls, _tracing
 from .._app import Handler
@@ -26,7 +27,7 @@ from .._json import from_json
 from .._progress import PROGRESS_HEADER
 from .._running import own_jobs
 from .._steps import Steps, Suspended, supervise
-from .._verdicts import Fail, Postpone, Retry
+from .._verdicts import Cancelled, Fail, Postpone, Retry
 from ..errors import DecodeError, EncodeError, Error, Lost, describe, storable, warn
 from .handler_lease import HandlerLease
 from .leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING, Outcome
@@ -110,11 +111,6 @@ def _unreadable(handler: Handler, text: str, error: Exception) -> Outcome:
     return Outcome("fail" if handler.group is None else "retry", text, exception=error)
 
 
-def _count_anew(lease: HandlerLease, job: Job[Any]) -> None:
-    job.is_last_attempt = False
-    lease.taken.pop("is_last", None)
-
-
 def _job(lease: HandlerLease, is_stopping: Callable[[], bool]) -> Job[Any]:
     """Each job comes here, and keywords would triple the cost of the constructor."""
     handler, taken = lease.handler, lease.taken
@@ -122,15 +118,13 @@ def _job(lease: HandlerLease, is_stopping: Callable[[], bool]) -> Job[Any]:
     if "headers" in taken:
         headers = from_json(taken["headers"])
         headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
-    lease.is_stopping = is_stopping
+    lease.is_stopping, lease.thread = is_stopping, threading.get_ident()
     job: Job[Any] = Job(
         handler.queue, message, headers, taken["attempt"], lease.node, taken["id"],
         taken.get("idempotency_key") or taken["id"], taken["lease"], lease.cancelled, handler.codec, lease.commits,
-        taken["priority"], "is_last" in taken, lease.open_steps, None if lease.test else lease.set_progress,
+        taken["priority"], cast("dict[str, Any]", taken), lease.open_steps, None if lease.test else lease.set_progress,
     )
-    if job.attempt > 1:
-        job._steps.on_reset = partial(_count_anew, lease, job)
-    elif "has_steps" in taken:  # it may skip the wait that has woken it
+    if "has_steps" in taken:  # it may skip the wait that has woken it
         lease.open_steps()
     return job
 
@@ -148,7 +142,7 @@ def _log_message(lease: HandlerLease, index: int) -> Message[Any]:
 
 
 def _span(deliveries: Sequence[Delivery[Any]]) -> AbstractContextManager[None]:
-    return _tracing.span(deliveries, no_error=(Postpone, Suspended))
+    return _tracing.span(deliveries, no_error=(Cancelled, Postpone, Suspended))
 
 
 async def _call(
@@ -156,6 +150,9 @@ async def _call(
 ) -> tuple[Any, BaseException | None]:
     """Returns the handler's result, or its exception."""
     handler, result = task.handler, None
+    if task.leases[0].test:
+        for delivery in deliveries:
+            delivery._is_in_test = True
     wrappers = [_span, *handler.middleware] if _tracing.is_tracing() else handler.middleware
     try:
         # An ExitStack costs as much as a short handler, so the first wrapper does without one.
@@ -294,9 +291,9 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
         elif lease.cancelled.is_set():
             lease.outcome = task.cut_short(lease, _stack(error))
         elif (verdict := steps.verdict(raised) if steps else raised) is None:
-            if steps and steps.has_steps and not steps.is_in_batch:
+            if steps and steps.has_steps and not (steps.is_in_batch or steps.is_cleaning_up):
                 await _warn_of_skipped_wait(lease, steps, resolve is awaited)
-            lease.outcome = _success(lease, value)
+            lease.outcome = COMPLETED if steps and steps.is_cleaning_up else _success(lease, value)
         elif failure and verdict is error:
             lease.outcome, failure = failure, failure._replace(is_reported=True)  # one exception is one event
         else:

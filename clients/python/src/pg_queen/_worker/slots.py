@@ -127,8 +127,7 @@ class Slots:
                 else:
                     self.waiting.append(task)
             if candidates and watch_at < self.watch_at:
-                self.watch_at = watch_at
-                self._owner.wake()
+                self.watch_by(watch_at)
             if admitted:
                 self._owner.run_tasks(admitted)
 
@@ -175,6 +174,12 @@ class Slots:
             self._end(lease, UNSTARTED)
             self.note_loss(lease)
 
+    def watch_by(self, moment: float) -> None:
+        with self.lock:
+            if moment < self.watch_at:
+                self.watch_at = moment
+                self._owner.wake()
+
     def watch(self) -> None:
         """To be called at watch_at."""
         with self.lock:
@@ -206,6 +211,7 @@ class Slots:
         if now >= task.interrupted_at + _GRACE:
             self._write_off(task)
             return math.inf
+        step_deadline = task.watch_steps(now)
         if now >= task.deadline and not task.is_interrupted:
             self._log.warning("%s has reached its time limit; telling its handler to stop", task.leases[0])
             task.interrupt(task.leases)
@@ -225,7 +231,7 @@ class Slots:
             task.interrupt(gone)
         if task.is_interrupted:
             return task.interrupted_at + _GRACE
-        return min(task.deadline, now + task.time_limit, *(lease.expires_at for lease in live))
+        return min(task.deadline, step_deadline, now + task.time_limit, *(lease.expires_at for lease in live))
 
     def _write_off(self, task: Task) -> None:
         if not self._is_giving_up:
@@ -290,7 +296,7 @@ class Slots:
         self.running.add(task)
         self._running_of[task.handler] += 1
         for lease in task.leases:
-            self._subjects[lease.subject] = task
+            self._subjects[lease.subject], lease.watch_by = task, self.watch_by
 
     def _free(self, task: Task) -> None:
         self.running.remove(task)

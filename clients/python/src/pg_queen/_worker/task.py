@@ -19,6 +19,8 @@ class Task:
     """Cancels the coroutine of an async handler."""
     deadline: float = math.inf
     """When the time limit of the handler's latest call ends."""
+    overrun: str | None = None
+    """If a step's limit has become that deadline: the error's text."""
     interrupted_at: float = math.inf
     thread: int = 0
     """The id of the thread of a plain handler."""
@@ -41,6 +43,14 @@ class Task:
     def is_stuck(self) -> bool:
         """Its handler keeps catching Suspended. It can run no more steps, so its job need not wait for it."""
         return bool((steps := self.leases[0].steps) and steps.is_stuck)
+
+    def watch_steps(self, now: float) -> float:
+        """Makes a step's limit that has passed the deadline. Returns when the first limit of a step ends."""
+        limits = [it for lease in self.leases if lease.steps for it in lease.steps.deadlines.copy().values()]
+        deadline, text = min(limits, default=(math.inf, None))
+        if deadline <= min(now, self.deadline) and not self.is_interrupted:
+            self.deadline, self.overrun = deadline, text
+        return deadline
 
     def stack(self) -> str:
         """Shows where a plain handler is stuck."""
@@ -65,8 +75,8 @@ class Task:
         if self.handler.max_partitions > 1 and self.call_size > 1:  # the next delivery finds the slow message
             lease.singly_until = lease.size
             return UNSTARTED
-        text = f"TimeoutError: the handler took longer than {self.time_limit:g} s\n{stack}"
-        return Outcome("retry", storable(text.rstrip()))
+        reason = self.overrun or f"the handler took longer than {self.time_limit:g} s"
+        return Outcome("retry", storable(f"TimeoutError: {reason}\n{stack}".rstrip()))
 
 
 def batches_of(leases: list[HandlerLease]) -> list[Task]:

@@ -19,7 +19,7 @@ from django.utils.module_loading import import_string
 
 import pg_queen
 from pg_queen import _calls
-from pg_queen._calls import Priority
+from pg_queen._calls import Cancellation, Priority
 from pg_queen._codec import check_codec, default_codec, is_envelope
 from pg_queen._defaults import check_defaults
 from pg_queen._django import Destination, connection_for, destination
@@ -181,7 +181,7 @@ class QueenBackend(BaseTaskBackend):
         except (LookupError, ValueError) as error:
             raise TaskResultDoesNotExist(f"{result_id}: {error}") from error
 
-    def cancel(self, result_id: str, *, force: bool = False) -> str:
+    def cancel(self, result_id: str, *, force: bool = False) -> Cancellation:
         """Cancels a task in the current transaction. Returns "cancelled", "cancelling", "finished" or "absent"."""
         try:
             job = self._find_job(result_id)

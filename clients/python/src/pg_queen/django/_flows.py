@@ -13,7 +13,7 @@ from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 
 import pg_queen
 from pg_queen import _flows
-from pg_queen._calls import OnFailure
+from pg_queen._calls import Cancellation, OnFailure
 from pg_queen._django import watch_writes
 from pg_queen._drivers import execute
 from pg_queen._encoding import Duration
@@ -112,6 +112,11 @@ def signal_by_key(
     if not missing_ok:
         raise no_such_job(f"no call of {task.module_path} has the dedup key", dedup_key)
     return answer
+
+
+def cancel_job(result_id: str, *, force: bool = False, backend: str = DEFAULT_TASK_BACKEND_ALIAS) -> Cancellation:
+    """Cancels a task in the current transaction. force skips its cleanup."""
+    return queen_backend(backend).cancel(_checked(result_id), force=force)
 
 
 def list_steps(result_id: str, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS, **options: Any) -> list[pg_queen.StepInfo]:

@@ -19,10 +19,6 @@ from pg_queen._worker.leases import INTERRUPTED, RUN_OUT
 from ._messages import Call, decode_result, normalized
 
 
-class Cancelled(Exception):
-    """Among a result's errors: the task was cancelled, or replaced by a duplicate."""
-
-
 class Expired(Exception):
     """Among a result's errors: the task's time to live ended."""
 
@@ -136,7 +132,7 @@ def stored_result(task: Task, result_id: str, call: Call, job: pg_queen.JobInfo)
         **fields_of_attempts(attempts),
     )
     if job.state in ("cancelled", "replaced"):
-        result.errors.append(_own_error(Cancelled, f"the task was {job.state}"))
+        result.errors.append(_own_error(pg_queen.Cancelled, f"the task was {job.state}"))
     elif job.state == "expired" or (job.state == "dead" and (job.last_error or "").startswith("expired before")):
         result.errors.append(_own_error(Expired, "the task expired before it was completed"))
     elif job.state == "dead" and job.last_error and not result.errors:  # a job that it needs did not complete

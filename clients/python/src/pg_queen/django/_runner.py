@@ -36,8 +36,11 @@ _UNKNOWN_TASK_DELAY = 10  # seconds
 _job: contextvars.ContextVar[pg_queen.Job[Any] | None] = contextvars.ContextVar("queen_job", default=None)
 
 
-def current_job() -> pg_queen.Job[Any] | None:
-    """Returns the job of the task that is running, or None if the task was called directly or by another backend."""
+def current_job() -> pg_queen.Job[Any] | Any:
+    """Returns the job of the task that is running, or None if the task was called directly or by another backend.
+
+    The type has Any in place of None, so that type checkers allow a check for None, but do not demand it.
+    """
     return _job.get()
 
 
@@ -117,7 +120,7 @@ class TaskRunner:
         finally:
             if job.is_last_attempt and (timeout := timeout_error()):
                 self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(timeout)])
-        if not (job._cancelled.is_set() or job._steps.end):
+        if not (job._cancelled.is_set() or job._steps.end or job._steps.is_cleaning_up):
             self._finish(result, TaskResultStatus.SUCCESSFUL, value=decode_result(stored))
         return stored
 

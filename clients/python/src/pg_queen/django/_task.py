@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from importlib import import_module
 from types import ModuleType
-from typing import Any, Literal, TypedDict, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, TypedDict, TypeVar, Unpack
 
 from django.apps import apps
 from django.conf import settings
@@ -19,6 +19,16 @@ from django.utils.module_loading import module_has_submodule
 from pg_queen._threads import is_async_function
 
 F = TypeVar("F")
+P = ParamSpec("P")
+R = TypeVar("R")
+AnyTask = TypeVar("AnyTask", bound="Task[..., Any]")
+
+if TYPE_CHECKING:
+    from django.tasks import Task as _Task
+else:  # Django's class is generic only in its stubs
+
+    class _Task(Task, Generic[P, R]):
+        __slots__ = ()
 
 
 class JobOptions(TypedDict, total=False):
@@ -34,7 +44,7 @@ class JobOptions(TypedDict, total=False):
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
-class QueenTask(Task):
+class QueenTask(_Task[P, R], Generic[P, R]):
     """A task whose using() also accepts the options of pg_queen.enqueue."""
 
     job_options: JobOptions = dataclasses.field(default_factory=JobOptions, compare=False)
@@ -47,16 +57,16 @@ class QueenTask(Task):
         run_after: datetime | None = None,
         backend: str | None = None,
         **job_options: Unpack[JobOptions],
-    ) -> "QueenTask":
+    ) -> "QueenTask[P, R]":
         if unknown := job_options.keys() - JobOptions.__annotations__.keys():
             raise TypeError(f"using() got an unexpected keyword argument '{min(unknown)}'")
-        task = Task.using(self, priority=priority, queue_name=queue_name, run_after=run_after, backend=backend)
+        task: Any = Task.using(self, priority=priority, queue_name=queue_name, run_after=run_after, backend=backend)
         return dataclasses.replace(task, job_options=self.job_options | job_options)
 
-    def get_result(self, result_id: str) -> TaskResult:
+    def get_result(self, result_id: str) -> "TaskResult[P, R]":
         return self._own(self.get_backend().get_result(result_id))
 
-    async def aget_result(self, result_id: str) -> TaskResult:
+    async def aget_result(self, result_id: str) -> "TaskResult[P, R]":
         return self._own(await self.get_backend().aget_result(result_id))
 
     def _own(self, result: TaskResult) -> TaskResult:
@@ -69,10 +79,17 @@ def undecodable(envelope: dict[str, str]) -> None:
     """Stands for the task of a result whose message this process cannot decode."""
 
 
-def options(**job_options: Unpack[JobOptions]) -> Callable[[Task], QueenTask]:
-    """A decorator, above @task, that gives a task defaults for queen's options. Other backends ignore them."""
+class _WithOptions(Protocol):
+    def __call__(self, task: "Task[P, R]", /) -> QueenTask[P, R]: ...
 
-    def decorate(task: Task) -> QueenTask:
+
+def options(**job_options: Unpack[JobOptions]) -> _WithOptions:
+    """A decorator, above @task, that gives a task defaults for queen's options. Other backends ignore them.
+
+    With it, type checkers also accept these options in the task's using().
+    """
+
+    def decorate(task: "Task[P, R]") -> QueenTask[P, R]:
         _require_task(task, "options")
         if not isinstance(task, QueenTask):
             task = QueenTask(**{field.name: getattr(task, field.name) for field in dataclasses.fields(Task)})
@@ -104,12 +121,12 @@ cron_rules: dict[str, list[CronRule]] = {}  # by the task's module_path
 
 def cron(
     expression: str, *, timezone: str | None = None, skip_while: Literal["waiting", "unfinished"] | None = None
-) -> Callable[[Task], Task]:
+) -> Callable[[AnyTask], AnyTask]:
     """A decorator, above @task, that has a task enqueued on a schedule. The default time zone is TIME_ZONE."""
     if not isinstance(expression, str):
         raise TypeError('@cron needs a schedule, as in @cron("30 2 * * *").')
 
-    def decorate(task: Task) -> Task:
+    def decorate(task: AnyTask) -> AnyTask:
         _require_task(task, "cron")
         rules, rule = cron_rules.setdefault(task.module_path, []), CronRule(expression, timezone, skip_while)
         if rule not in rules:  # a module may be imported again

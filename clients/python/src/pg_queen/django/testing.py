@@ -63,19 +63,22 @@ def run_tasks(
     scheduled: bool = False,
     raise_errors: bool = True,
     replay: bool = False,
+    cancel_at: str | None = None,
+    time_out: str | None = None,
 ) -> int:
     """Runs the tasks that are ready, and those that they enqueue, in this thread. Returns how many it ran.
 
     With scheduled, it also runs those that wait for their time or for a retry, and ends sleeps and timeouts. With
-    replay, a task starts again between any two steps, as when its worker is stopped.
+    replay, a task starts again between any two steps, as when its worker is stopped. cancel_at and time_out name a
+    step or wait at which each task is cancelled, or which times out.
     """
     found = queen_backend(backend)
     names = _queues(found, queues)
     declare_queues(found, names)
     app = pg_queen.App(codec=found.codec)
     _TestRunner(found, "run_tasks").register(app, names)
-    chosen = {"scheduled": scheduled, "raise_errors": raise_errors, "replay": replay}
-    return pg_queen.testing.run_jobs(found.connection, app, None, **chosen)
+    chosen: dict[str, Any] = {"scheduled": scheduled, "raise_errors": raise_errors, "replay": replay}
+    return pg_queen.testing.run_jobs(found.connection, app, None, cancel_at=cancel_at, time_out=time_out, **chosen)
 
 
 def clear_tasks(*, backend: str = DEFAULT_TASK_BACKEND_ALIAS, queues: Iterable[str] | None = None) -> None:

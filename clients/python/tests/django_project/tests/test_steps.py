@@ -7,7 +7,17 @@ from shop.models import Note
 from shop.tasks import steps
 
 import pg_queen
-from pg_queen.django import enqueue_flow, exactly_once, list_steps, new_job, signal_by_key, signal_job, wait_job
+from pg_queen.django import (
+    Cancelled,
+    cancel_job,
+    enqueue_flow,
+    exactly_once,
+    list_steps,
+    new_job,
+    signal_by_key,
+    signal_job,
+    wait_job,
+)
 from pg_queen.django.testing import clear_tasks, enqueued_tasks, run_tasks
 
 from .support import PATIENCE, tasks_with, wait_for, worker
@@ -55,13 +65,43 @@ class StepTests(TestCase):
         run_tasks(replay=True)
         self.assertEqual(wait_job(result.id).return_value, "refunded")
 
-    def test_a_saved_failure_that_escapes_finishes_the_task(self):
+    def finished_statuses(self):
         def note(task_result, **_):
             finished.append(task_result.status)
 
         finished = []
         task_finished.connect(note)
         self.addCleanup(task_finished.disconnect, note)
+        return finished
+
+    def test_a_cancelled_task_cleans_up_and_neither_succeeds_nor_fails(self):
+        finished = self.finished_statuses()
+        for escapes in False, True:
+            result = steps.sell.enqueue(escapes)
+            with self.assertNoLogs("django.tasks", "WARNING"):
+                if escapes:
+                    run_tasks(cancel_at="approval")
+                else:
+                    run_tasks()
+                    cancel_job(result.id)
+                    run_tasks()
+            self.assertEqual([it.exception_class for it in wait_job(result.id).errors], [Cancelled])
+            self.assertEqual((notes(), finished), (["charged", "refunded"], []))
+            Note.objects.all().delete()
+
+    def test_a_task_finishes_with_the_last_attempt_of_its_step(self):
+        finished = self.finished_statuses()
+        result = steps.keep_charging.using(max_attempts=1).enqueue()
+        self.assertEqual(run_tasks(raise_errors=False), 3)
+        self.assertEqual((wait_job(result.id).status, finished, notes()), ("FAILED", ["FAILED"], []))
+
+    def test_run_tasks_times_out_a_wait(self):
+        result = steps.sell.enqueue()
+        run_tasks(time_out="approval")
+        self.assertEqual(wait_job(result.id).status, "SUCCESSFUL")
+
+    def test_a_saved_failure_that_escapes_finishes_the_task(self):
+        finished = self.finished_statuses()
         result = steps.fulfil.enqueue()
         signal_job(result.id, "approval", "give up")
         run_tasks(raise_errors=False)
@@ -139,6 +179,14 @@ class StepWorkerTests(TransactionTestCase):
             results = [wait_job(it.enqueue().id, PATIENCE) for it in chosen]
         self.assertEqual([it.return_value for it in results], ["shipped", None, None])
         self.assertEqual(notes(), ["booked", "charged 2", "refunded", "shipped"])
+
+    def test_a_step_is_undone_at_its_time_limit(self):
+        self.addCleanup(clear_tasks)
+        results = [it.enqueue() for it in (steps.ship_too_slowly, steps.charge_too_slowly)]
+        with worker():
+            shipped, charged = [wait_job(it.id, PATIENCE) for it in results]
+        self.assertEqual((shipped.return_value, notes()), (['step "ship" took longer than 0.05 s', False], []))
+        self.assertIn('step "charge" took longer than 0.05 s', charged.errors[0].traceback)
 
     def test_exactly_once_ends_as_an_atomic_block_does(self):
         self.addCleanup(clear_tasks)

@@ -8,7 +8,7 @@ from django.db import connections, transaction
 from django.tasks import task
 
 import pg_queen
-from pg_queen.django import current_job, exactly_once
+from pg_queen.django import Cancelled, current_job, exactly_once, options
 from shop.models import Note
 
 
@@ -140,3 +140,46 @@ def end_once(ending):
 @task
 def note_elsewhere(**step_options):
     current_job().step("note", lambda: Note.objects.using("other").get_or_create(text="a")[1], **step_options)
+
+
+@options()
+@task
+def sell(escapes=False):
+    job = current_job()
+    try:
+        with job.cancellable():
+            job.step("charge", lambda: Note.objects.create(text="charged").pk)
+            job.wait_for_signal("approval")
+    except Cancelled:
+        job.step("refund", lambda: Note.objects.create(text="refunded").pk)
+        if escapes:
+            raise
+
+
+@task
+def keep_charging():
+    def charge():
+        Note.objects.create(text="undone")
+        raise pg_queen.Retry(0, "declined")
+
+    current_job().step("charge", charge, max_attempts=3)
+
+
+@task
+async def ship_too_slowly():
+    job = current_job()
+
+    async def ship():
+        await Note.objects.acreate(text="shipped")
+        await asyncio.Event().wait()
+
+    try:
+        await job.step_async("ship", ship, max_attempts=1, time_limit=0.05)
+    except TimeoutError as error:
+        return [str(error), await job.had_passed_async("apology")]
+
+
+@task
+def charge_too_slowly():
+    job = current_job()
+    job.step("charge", lambda: job.cancelled.wait(3600), max_attempts=1, time_limit=0.05)

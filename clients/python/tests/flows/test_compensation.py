@@ -1,0 +1,481 @@
+"""Cancellation, changed code, a step's own limits, and the way after a failure."""
+
+import asyncio
+import builtins
+import logging
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+import pytest
+from support import PATIENCE
+
+from pg_queen import Cancelled, Fail, NewJob, Postpone, Retry, cancel_job, enqueue, get_job, signal_job
+from pg_queen.testing import make_job, run_jobs
+
+HOUR = 3600
+
+
+def fail(error):
+    raise error
+
+
+@pytest.fixture(autouse=True)
+def history(q):
+    q.create(keep_finished="1 day", retry_delay="1 hour", visibility_timeout="1 hour")
+
+
+@pytest.fixture(params=["worker", "run_jobs"])
+def play(request, db, jobs, drain):
+    """Returns a function that runs what is ready."""
+    if request.param == "worker":
+        yield drain
+    else:
+        with db.transaction(force_rollback=True):
+            yield lambda: run_jobs(db, jobs, raise_errors=False)
+
+
+class Order:
+    """One job, and the steps that have run."""
+
+    def __init__(self, db, q):
+        self.db, self.q, self.done = db, q, []
+
+    def place(self, **options):
+        self.id = enqueue(self.db, self.q.name, 1, **options)
+
+    def step(self, job, name, **options):
+        return job.step(name, partial(self.done.append, name), **options)
+
+    async def step_async(self, job, name):
+        return await job.step_async(name, partial(self.done.append, name))
+
+    def signal(self, name, value=None):
+        signal_job(self.db, self.q.name, self.id, name, value)
+
+    def cancel(self):
+        return cancel_job(self.db, self.q.name, self.id)
+
+    def run_now(self):
+        self.q.column("SELECT queen.run_job(%s, %s)", self.id)
+
+    @property
+    def job(self):
+        return get_job(self.db, self.q.name, self.id)
+
+    @property
+    def outcome(self):
+        return self.job.state, self.done
+
+
+@pytest.fixture
+def order(db, q):
+    return Order(db, q)
+
+
+@pytest.mark.parametrize("wait", ["signal", "sleep", "children"])
+def test_a_job_that_is_cancelled_in_a_wait_cleans_up(q, other, jobs, play, order, wait):
+    @jobs.work(q.name)
+    def handler(job):
+        with suppress(Cancelled), job.cancellable():
+            order.step(job, "charge")
+            if wait == "children":
+                job.children("approval", [NewJob(1, queue=other.name)])
+            else:
+                (job.sleep if wait == "sleep" else job.wait_for_signal)("approval", HOUR)
+            return order.step(job, "ship")
+        order.step(job, "refund")
+        job.wait_for_signal("approval" if wait == "signal" else "refunded")
+        return "done"
+
+    order.place()
+    play()
+    order.cancel()
+    play()
+    assert order.outcome == ("waiting", ["charge", "refund"])
+    order.signal("approval" if wait == "signal" else "refunded")
+    play()
+    assert (order.outcome, order.job.result) == (("cancelled", ["charge", "refund"]), None)
+
+
+def test_a_running_step_ends_and_the_next_one_is_cancelled_in_each_run(q, jobs, play, order):
+    @jobs.work(q.name)
+    def handler(job):
+        with job.cancellable():
+            try:
+                job.step("charge", lambda: [order.cancel(), order.step(job, "inner")])
+                order.step(job, "ship")
+            except Cancelled:
+                order.step(job, "refund")
+                job.wait_for_signal("refunded")
+                order.step(job, "mail")
+
+    order.place()
+    play()
+    order.signal("refunded")
+    play()
+    assert order.outcome == ("cancelled", ["inner", "refund", "mail"])
+
+
+def test_a_cancellation_replaces_the_unsaved_failures_of_its_step(q, jobs, drain, order):
+    @jobs.work(q.name)
+    def handler(job):
+        with suppress(Cancelled), job.cancellable():
+            while True:
+                with suppress(KeyError):
+                    job.step("ship", lambda: fail(KeyError(order.done.append("try"), order.cancel())))
+        order.step(job, "refund")
+        job.wait_for_signal("refunded")
+
+    order.place()
+    drain()
+    order.signal("refunded")
+    drain()
+    assert order.outcome == ("cancelled", ["try", "refund"])
+
+
+def caused_by(cause):
+    error = RuntimeError()
+    error.__cause__ = cause
+    return error
+
+
+@pytest.mark.parametrize(
+    ("wrap", "state"),
+    [
+        (lambda it: it, "cancelled"),
+        (caused_by, "cancelled"),
+        (lambda it: builtins.ExceptionGroup("", [it, caused_by(it)]), "cancelled"),
+        (lambda it: builtins.ExceptionGroup("", [it, OSError("the refund")]), "retrying"),
+        (lambda it: OSError("the refund"), "retrying"),
+    ],
+)
+@pytest.mark.skipif(not hasattr(builtins, "ExceptionGroup"), reason="Python 3.11")
+def test_a_cancellation_that_escapes_is_no_failure(q, jobs, drain, order, caplog, wrap, state):
+    @jobs.work(q.name)
+    def handler(job):
+        try:
+            with job.cancellable():
+                job.step("charge", order.cancel)
+                order.step(job, "ship")
+        except Cancelled as error:
+            fail(wrap(error))
+
+    order.place()
+    drain()
+    has_logged = any(it.levelno >= logging.WARNING for it in caplog.records)
+    assert (order.job.state, has_logged) == (state, state != "cancelled")
+
+
+def test_a_job_that_raises_cancelled_by_itself_has_failed(q, jobs, drain, order):
+    jobs.work(q.name)(lambda job: fail(Cancelled()))
+    order.place()
+    drain()
+    assert order.job.state == "retrying"
+
+
+def test_branches_have_the_scope_where_they_were_started(q, jobs, play, order):
+    @jobs.work(q.name)
+    async def handler(job):
+        outside = asyncio.create_task(job.wait_for_signal_async("receipt"))
+        with job.cancellable():
+            inside = asyncio.gather(*map(job.wait_for_signal_async, "ab"), return_exceptions=True)
+        results = await asyncio.gather(inside, outside)
+        order.done += *map(type, results[0]), results[1]
+
+    order.place()
+    play()
+    order.cancel()
+    play()
+    order.signal("receipt")
+    play()
+    assert order.outcome == ("cancelled", [Cancelled, Cancelled, True])
+
+
+def test_any_error_passes_through_the_block():
+    @dataclass(frozen=True)
+    class Declined(Exception):
+        pass
+
+    with pytest.raises(Declined), make_job(1).cancellable():
+        raise Declined
+
+
+def test_had_passed_tells_old_jobs_from_new_ones_for_good(db, q, jobs, play):
+    is_deployed, answers = False, {1: [], 2: []}
+
+    @jobs.work(q.name)
+    async def handler(job):
+        await job.step_async("charge", int)
+        before = is_deployed and [await job.had_passed_async("charge") for _ in range(2)]
+        await job.wait_for_signal_async("approval")
+        answers[job.message].append((before, await job.had_passed_async("after")))
+        await job.wait_for_signal_async("closed")
+
+    ids = [enqueue(db, q.name, 1)]
+    play()
+    is_deployed = True
+    ids.append(enqueue(db, q.name, 2))
+    for name in "approval", "closed":
+        play()
+        for job_id in ids:
+            signal_job(db, q.name, job_id, name)
+    play()
+    assert answers == {1: [([True, True], False)] * 2, 2: [([False, False], False)] * 2}
+    assert make_job(1).had_passed("charge") is False
+
+
+def test_had_passed_does_not_wait_for_steps_that_a_replay_skips(q, jobs, drain, order):
+    @jobs.work(q.name)
+    def handler(job):
+        job.step("charge", int)
+        if job.attempt == 1:
+            with ThreadPoolExecutor() as pool:
+                pool.submit(job.step, "beside", int).result()
+            job.step("outer", lambda: [job.step("inner", int), fail(Retry(0))])
+        return job.had_passed("fraud")
+
+    order.place()
+    drain()
+    assert order.job.result is False
+
+
+@pytest.mark.parametrize("limit_of_job", [1, 25])
+@pytest.mark.parametrize("is_caught", [True, False])
+def test_the_handler_sees_only_the_last_error_of_a_step(q, jobs, play, order, limit_of_job, is_caught):
+    errors = [Retry(0, "last"), Retry(0), Postpone(HOUR), OSError("first")]
+
+    @jobs.work(q.name)
+    def handler(job):
+        try:
+            job.step("charge", lambda: order.done.append(job.is_last_attempt) or fail(errors.pop()), max_attempts=3)
+        except Exception as error:
+            order.done.append(str(error))
+            if not is_caught:
+                raise
+        finally:
+            if errors:
+                order.step(job, "too early")
+        order.step(job, "decline")
+
+    order.place(max_attempts=limit_of_job)
+    play()
+    assert order.job.state == "retrying" and order.job.last_error.startswith("OSError: first")
+    for _ in range(2):
+        order.run_now()
+        play()
+    tries = [False, False, False, True, "last"]
+    assert order.outcome == (("completed", [*tries, "decline"]) if is_caught else ("dead", tries))
+
+
+def test_fail_reaches_the_handler_in_any_attempt(db, q, jobs, drain, order):
+    @jobs.work(q.name)
+    def handler(job):
+        with suppress(Fail):
+            job.transaction("charge", lambda _: fail(Fail()), db, max_attempts=3)
+        order.step(job, "decline")
+
+    order.place()
+    drain()
+    assert order.outcome == ("completed", ["decline"])
+
+
+def test_a_step_beside_one_that_is_retried_is_saved(q, jobs, drain, order):
+    @jobs.work(q.name)
+    async def handler(job):
+        has_begun, has_failed = asyncio.Event(), asyncio.Event()
+
+        async def book():
+            order.done.append("book")
+            has_begun.set()
+            await has_failed.wait()
+
+        async def charge():
+            if job.attempt == 1:
+                await has_begun.wait()
+                has_failed.set()
+                raise Retry(0)
+
+        await asyncio.gather(job.step_async("book", book), job.step_async("charge", charge, max_attempts=2))
+
+    order.place()
+    drain()
+    assert order.outcome == ("completed", ["book"])
+
+
+def test_the_time_limit_of_a_plain_step_fails_the_attempt(q, jobs, drain, order):
+    @jobs.work(q.name)
+    def handler(job):
+        order.step(job, "quick", time_limit=HOUR)
+        with suppress(Exception):
+            job.step("charge", lambda: job.cancelled.wait(PATIENCE), time_limit=0.01)
+        order.step(job, "decline")
+
+    order.place()
+    drain()
+    assert order.outcome == ("retrying", ["quick"])
+    assert order.job.last_error.startswith('TimeoutError: step "charge" took longer than 0.01 s')
+
+
+def test_the_time_limit_of_an_async_step_is_its_failure(q, jobs, drain, order):
+    @jobs.work(q.name)
+    async def handler(job):
+        for name, work, limit in ("a", asyncio.Event().wait, 0.01), ("b", lambda: fail(asyncio.TimeoutError()), HOUR):
+            try:
+                await job.step_async(name, work, time_limit=limit)
+            except asyncio.TimeoutError as error:
+                order.done.append(str(error))
+        await job.wait_for_signal_async("go")
+
+    order.place()
+    drain()
+    order.signal("go")
+    drain()
+    assert order.outcome == ("completed", ['step "a" took longer than 0.01 s', ""] * 2)
+
+
+@pytest.mark.parametrize("value", [0, -1, True, "3", float("nan")])
+@pytest.mark.parametrize("option", ["max_attempts", "time_limit"])
+def test_a_bad_limit_is_refused_at_the_call(option, value):
+    with pytest.raises((TypeError, ValueError)):
+        make_job(1).step("charge", pytest.fail, **{option: value})
+
+
+@pytest.mark.parametrize("way", ["step", "wait", "children", "return", "complete"])
+def test_a_replay_that_goes_another_way_after_a_failure_stops(db, q, jobs, drain, order, way):
+    def complete(job):
+        with db.transaction():
+            job.complete(db)
+
+    ways = {
+        "step": lambda job: order.step(job, "ship later"),
+        "wait": lambda job: job.wait_for_signal("ship later"),
+        "children": lambda job: job.children("ship later", [2]),
+        "return": lambda job: None,
+        "complete": complete,
+    }
+
+    @jobs.work(q.name)
+    def handler(job):
+        with suppress(KeyError):
+            job.step("reserve", lambda: fail(KeyError()))
+        if not order.done:
+            order.step(job, "refund")
+            raise Retry(0)
+        with suppress(Exception):
+            ways[way](job)
+
+    order.place()
+    drain()
+    now = "its end" if way in ("return", "complete") else '"ship later"'
+    assert (order.outcome, q.messages()) == (("dead", ["refund"]), [1])
+    assert order.job.last_error == (
+        f'after the failure of step "reserve", an earlier run went on to "refund", but this one to {now}\n'
+        "Branch only on what a saved error keeps, and guard new or removed steps with had_passed. Then retry the job."
+    )
+
+
+def test_a_branch_gets_time_to_take_its_way_again(q, jobs, drain, order, monkeypatch):
+    monkeypatch.setattr("pg_queen._steps.steps.PATIENCE", PATIENCE * 200)
+
+    @jobs.work(q.name)
+    async def handler(job):
+        has_failed, has_begun = asyncio.Event(), asyncio.Event()
+
+        async def reserve():
+            with suppress(KeyError):
+                await job.step_async("reserve", lambda: fail(KeyError()))
+            has_failed.set()
+            if job.attempt > 1:
+                await has_begun.wait()
+            await order.step_async(job, "refund")
+
+        async def mail():
+            await has_failed.wait()
+            await job.had_passed_async("loaded")
+            has_begun.set()
+            await order.step_async(job, "mail")
+
+        if job.attempt == 1:
+            await reserve()
+            raise Retry(0)
+        await asyncio.gather(reserve(), mail())
+
+    order.place()
+    drain()
+    assert order.outcome == ("completed", ["refund", "mail"])
+
+
+def test_a_step_sends_no_more_after_many_others(q, jobs, drain, order, statements):
+    @jobs.work(q.name)
+    def handler(job):
+        for n in range(10, 40):
+            with suppress(KeyError):
+                job.step(f"try {n}", lambda: fail(KeyError()))
+            job.step(f"do {n}", int)
+
+    order.place()
+    drain()
+    sizes = [len(it) for it in statements if "save_step" in it]
+    assert sizes[-2:] == sizes[2:4] and not any("begin_step" in it for it in statements)
+
+
+@pytest.fixture
+def shop(db, q, other, jobs, order):
+    """Places an order in a transaction, and returns a function that runs it."""
+
+    @jobs.work(q.name)
+    def handler(job):
+        order.step(job, "check")
+        with suppress(Cancelled), job.cancellable():
+            order.step(job, "charge")
+            if job.children("pack", [NewJob(1, queue=other.name)])[0].state == "completed":
+                if job.wait_for_signal("approval") or job.wait_for_signal("approval"):
+                    return order.step(job, "ship")
+        order.step(job, "refund")
+
+    jobs.work(other.name)(lambda job: None)
+    with db.transaction(force_rollback=True):
+        order.place()
+        yield partial(run_jobs, db, jobs)
+
+
+@pytest.mark.parametrize(
+    ("calls", "state", "done"),
+    [
+        ([{"cancel_at": "check"}], "cancelled", ""),
+        ([{"cancel_at": "pack"}], "cancelled", "check charge refund"),
+        ([{"cancel_at": "approval", "replay": True}], "cancelled", "check charge refund"),
+        ([{}, {"cancel_at": "approval"}], "cancelled", "check charge refund"),
+        ([{"time_out": "approval", "cancel_at": "approval#2"}], "cancelled", "check charge refund"),
+        ([{"time_out": "pack"}], "completed", "check charge refund"),
+        ([{"time_out": "approval"}], "waiting", "check charge"),
+        ([{}, {"time_out": "approval"}, {"time_out": "approval"}], "completed", "check charge refund"),
+    ],
+)
+def test_run_jobs_cancels_and_times_out(shop, order, calls, state, done):
+    for options in calls:
+        shop(**options)
+    assert order.outcome == (state, done.split())
+
+
+def test_run_jobs_times_out_a_step_and_refuses_a_name_without_effect(shop, order):
+    with pytest.raises(TimeoutError, match='step "charge" took longer'):
+        shop(time_out="charge")
+    assert order.outcome == ("retrying", ["check"])
+    for option, name in ("cancel_at", "check"), ("time_out", "aproval"):
+        with pytest.raises(AssertionError, match=f"{option}='{name}': no job came"):
+            shop(scheduled=True, **{option: name})
+
+
+def test_an_async_handler_can_catch_the_timeout_of_a_test(db, q, jobs, order):
+    @jobs.work(q.name)
+    async def handler(job):
+        with suppress(asyncio.TimeoutError):
+            await order.step_async(job, "charge")
+        await order.step_async(job, "decline")
+
+    order.place()
+    run_jobs(db, jobs, time_out="charge")
+    assert order.outcome == ("completed", ["decline"])

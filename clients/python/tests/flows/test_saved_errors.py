@@ -1,0 +1,136 @@
+"""What a replayed error keeps, and what is never saved."""
+
+import asyncio
+import enum
+import json
+import threading
+import urllib.request
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from types import SimpleNamespace
+
+import psycopg
+import pytest
+from support import need
+
+from pg_queen._saved_errors import pack_error, unpack_error
+
+SECRET = "hunter2"
+HEADERS = {"Authorization": f"Bearer {SECRET}", "Cookie": f"id={SECRET}"}
+
+
+def replayed(db, error):
+    text = pack_error(error, 0)
+    assert SECRET not in text and SECRET.encode().hex() not in text
+    return unpack_error(db.execute("SELECT %s::text::jsonb", [text]).fetchone()[0])
+
+
+class Declining(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(402)
+        for header in ("Retry-After", "7"), ("Set-Cookie", f"id={SECRET}"), ("X-Policy", "x" * 9900):
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(b'{"code": "declined"}')
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def url(monkeypatch):
+    monkeypatch.setenv("no_proxy", "*")
+    with HTTPServer(("127.0.0.1", 0), Declining) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}/"
+
+
+def with_urllib(url):
+    urllib.request.urlopen(urllib.request.Request(url, headers=HEADERS))
+
+
+def with_aiohttp(url):
+    async def get():
+        async with need("aiohttp").ClientSession(raise_for_status=True, max_field_size=20000) as session:
+            await session.get(url, headers=HEADERS)
+
+    asyncio.run(get())
+
+
+def of_response(error):
+    it = error.response
+    return it.status_code, it.headers["retry-AFTER"], it.json()["code"], it.content, bool(it)
+
+
+@pytest.mark.parametrize(
+    ("get", "look"),
+    [
+        (with_urllib, lambda it: (it.code, it.headers.get("retry-after"), it.status, it.reason)),
+        (with_aiohttp, lambda it: (it.status, it.headers["retry-after"], "Retry-After" in it.headers)),
+        (lambda url: need("requests").get(url, headers=HEADERS).raise_for_status(), of_response),
+        (lambda url: need("httpx").get(url, headers=HEADERS).raise_for_status(), of_response),
+    ],
+    ids=["urllib", "aiohttp", "requests", "httpx"],
+)
+def test_an_http_error_keeps_its_response_but_no_credentials(db, url, get, look):
+    with pytest.raises(Exception, match="402") as raised:
+        get(url)
+    copy = replayed(db, raised.value)
+    assert isinstance(copy, raised.type) and look(copy) == look(raised.value) and look(copy)[:2] == (402, "7")
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
+def test_a_database_error_keeps_its_constraint(db, driver):
+    conn = need(driver).connect(f"password={SECRET}")
+    with pytest.raises(Exception, match="positive") as raised:
+        conn.cursor().execute("CREATE TEMP TABLE t (n int CONSTRAINT positive CHECK (n > 0)); INSERT INTO t VALUES (0)")
+    copy = replayed(db, raised.value)
+    conn.close()
+    assert isinstance(copy, raised.type) and (copy.diag.sqlstate, copy.diag.constraint_name) == ("23514", "positive")
+    assert driver == "psycopg2" or type(copy) is psycopg.errors.CheckViolation
+
+
+Reason = enum.Enum("Reason", "SOLD_OUT OTHER")
+Part = enum.Flag("Part", "CARD BANK")
+
+
+@dataclass(slots=True)
+class Offer:
+    reason: Reason
+    seller: object
+
+
+class Refused(Exception):
+    def __init__(self, **fields):
+        vars(self).update(fields)
+
+    @property
+    def is_final(self):
+        return self.check()
+
+
+def test_an_error_keeps_enums_sets_getters_and_plain_objects(db):
+    seller = SimpleNamespace(name="acme", api_token=SECRET, lock=threading.Lock())
+    fields = {"parts": Part.CARD | Part.BANK, "seats": {1, (2, 3)}, "problems": {"password": "too short"}}
+    error = Refused(offer=Offer(Reason.SOLD_OUT, seller), check=lambda: True, headers=HEADERS | {"a": 1}, **fields)
+    copy = replayed(db, error)
+    assert {name: getattr(copy, name) for name in fields} == fields and copy.headers == {"a": 1}
+    assert (copy.offer.reason, vars(copy.offer.seller), copy.is_final) == (Reason.SOLD_OUT, {"name": "acme"}, True)
+
+
+def test_a_large_or_circular_object_is_cut(db):
+    node = SimpleNamespace(status=500, text="x" * 9990, body=b"x" * 10**6)
+    node.left = node.right = node
+    error = Refused(node=node, check=None)
+    assert replayed(db, error).node.status == 500 and len(pack_error(error, 0)) < 11_000
+
+
+def test_an_unknown_enum_gives_way_to_its_value():
+    saved = pack_error(Refused(reason=Reason.OTHER), 0).replace(f"{__name__}.Reason", "this.Reason")
+    assert unpack_error(json.loads(saved)).reason == 2
+
+
+def test_an_error_as_1_4_saved_it_is_replayed():
+    fields = {"args": {"$queen": "tuple", "value": ["ink"]}, "sizes": {"$queen": "pairs", "value": [[1, 2]]}}
+    copy = unpack_error({"message": "ink", "classes": [f"{__name__}.Refused"], "fields": fields, "others": []})
+    assert (type(copy), copy.args, copy.sizes) == (Refused, ("ink",), {1: 2})
