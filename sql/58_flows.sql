@@ -4,7 +4,7 @@ CREATE TABLE queen.job_steps (
 	queue_id        bigint      NOT NULL,
 	job_id          uuid        NOT NULL,
 	step            text        NOT NULL COLLATE "C",   -- '' holds the end of a job that others need; see also step_names.h
-	kind            text        NOT NULL COLLATE "C",   -- saved, signal, sleep, children, failure, needs or end
+	kind            text        NOT NULL COLLATE "C",   -- saved, signal, sleep, children, failure, marker, needs or end
 	created_at      timestamptz NOT NULL,
 	deadline        timestamptz,                        -- of a wait; for needs, the end of the job's delay
 	written_at      timestamptz,
@@ -12,7 +12,7 @@ CREATE TABLE queen.job_steps (
 	ended           integer     NOT NULL,
 	completed       integer     NOT NULL,
 	outcome         text        COLLATE "C",            -- null until it is written
-	failure         text        COLLATE "C",            -- why the job must become a dead letter; '' once it has
+	failure         text        COLLATE "C",            -- why the job must become a dead letter; '' once it has. Without links: JobStep::next
 	result          jsonb,
 	PRIMARY KEY (queue_id, job_id, step)
 ) WITH (fillfactor = 90, vacuum_truncate = off);
@@ -28,7 +28,7 @@ CREATE TABLE queen.job_links (
 	dead_since      timestamptz,                        -- while a dead letter holds the step up
 	is_strict       boolean     NOT NULL,               -- on_failure is "wait"
 	need_name       text        COLLATE "C",
-	need_end        text        COLLATE "C",            -- null until the step has counted it
+	need_end        text        COLLATE "C",            -- null until the step has counted it; see also JobLink::is_late
 	PRIMARY KEY (queue_id, job_id, step, need_id)
 ) WITH (fillfactor = 70, vacuum_truncate = off);
 ALTER TABLE queen.job_links ALTER need_name SET STATISTICS 0;
@@ -76,7 +76,22 @@ CREATE FUNCTION queen.enqueue_children(message_id uuid, receipt uuid, step text,
 	OUT name text, OUT message_id uuid, OUT queue text, OUT duplicate boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_enqueue_children';
 COMMENT ON FUNCTION queen.enqueue_children(uuid, uuid, text, jsonb, jsonb) IS
-'Like queen.enqueue_flow, but adds children to a running job, by default in its queue. "step" is written once they have all ended; wait for it with queen.await_step. The option on_failure is "wait" (the default) or "run". If the step exists, nothing is added, and its children are returned as duplicates. An invalid receipt raises QN001.';
+'Like queen.enqueue_flow, but adds children to a running job, by default in its queue. "step" is written once they have all ended; wait for it with queen.await_step. The option on_failure is "wait" (the default) or "run". With "cancellable", a cancelled job adds nothing, and the step''s outcome is "cancelled". If the step exists, nothing is added, and its children are returned as duplicates. An invalid receipt raises QN001.';
+
+CREATE FUNCTION queen.begin_step(message_id uuid, receipt uuid, step text, options jsonb DEFAULT NULL)
+RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_begin_step';
+COMMENT ON FUNCTION queen.begin_step(uuid, uuid, text, jsonb) IS
+'Comes before the work of a step that needs one of these options. Returns "begun", last_attempt, "cancelled", "saved" (the step exists), or "lost" as queen.await_step does.
+
+- "cancellable": asks for cleanup. The answer is "cancelled" if the job was, and then also in each replay.
+- max_attempts: replaces the job''s limit until it saves a step or waits.
+- time_limit: in a SQL handler, fails the attempt unless the function comes to another step or returns in this time.
+- "failure": outside a SQL handler, the number of the step''s next failure, as which a cancellation is saved. The default is 1.';
+
+CREATE FUNCTION queen.had_passed(message_id uuid, receipt uuid, name text, options jsonb DEFAULT NULL)
+RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_had_passed';
+COMMENT ON FUNCTION queen.had_passed(uuid, uuid, text, jsonb) IS
+'Returns whether a running job had passed this line under code without this call: whether earlier runs came to a later step or wait. The first answer is saved under "name", which a step may also have. Outside a SQL handler, that answer is the option "replaying": pass true until your code has come to the "last" of queen.load_steps. An invalid receipt raises QN001.';
 
 CREATE FUNCTION queen.save_step(message_id uuid, receipt uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_save_step';
@@ -84,31 +99,34 @@ COMMENT ON FUNCTION queen.save_step(uuid, uuid, text, jsonb, jsonb) IS
 'Saves a step of a running job in your transaction. Returns false if the step is already saved, the receipt is invalid, or the job was cancelled: skip the step''s work then, or roll it back. The options are:
 
 - reset_attempts: by default, attempts and backoff count anew after a new step, with this attempt as the first. With false, they go on.
-- "failure": a number from 1. Saves "result" as that failure of the step, which can still be saved itself. By default, a failure does not reset the attempts.
+- "failure": a number from 1. Saves "result" as that failure of the step, which can still be saved itself. By default, a failure resets the attempts only if the step had its own.
+- "next": with "failure", the "step" and "round" that the code goes on to.
+- "aside": the step ran inside or beside another, so a replay need not come to it.
 
-A job can have 10,000 steps, each with a result of up to 16 MB (54000). The name "needs", or that of another kind of step, raises 42809.';
+A job can have 10,000 steps, each with a result of up to 16 MB. A larger result raises 54000, and so does a step soon after that number. The name "needs", or that of another kind of step, raises 42809.';
 
 CREATE FUNCTION queen.await_step(message_id uuid, receipt uuid, step text, timeout interval DEFAULT NULL, options jsonb DEFAULT NULL,
 	OUT outcome text, OUT result jsonb)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_await_step';
 COMMENT ON FUNCTION queen.await_step(uuid, uuid, text, interval, jsonb) IS
-'Returns a step of a running job, with the outcome "saved", "signalled", "ended" (children and needs) or timed_out. Your code must return after "waiting" (the job runs again once the step is written) and "lost" (the receipt is invalid, or the job was cancelled).
+'Returns a step of a running job, with the outcome "saved", "signalled", "ended" (children and needs), timed_out or "cancelled". Your code must return after "waiting" (the job runs again once the step is written) and "lost" (the receipt is invalid, or the job was cancelled).
 
 "timeout" (at most ten years; null is forever) counts from the step''s first call. The options are:
 
 - "sleep": no signal is expected.
+- "cancellable": asks for cleanup. Only such a wait ends as "cancelled".
 - "wait": if false, the job keeps running. An unwritten step is then "pending", and an unknown one "absent".
 - "round": 2 for the second wait for this name, and so on.
-- "also": further waits that begin now, as objects with "step", "timeout", "sleep" and "round". The job runs again when any of them ends, so leave out those that have ended.
+- "also": further waits that begin now, as objects with "step", "timeout", "sleep", "cancellable" and "round". The job runs again when any of them ends, so leave out those that have ended.
 - wake_on: with "any", the default, so does a signal of any other name. With "step", it does not.
 - "failure": reads that saved failure of the step, with the outcome "failed".
 
-For children and needs, the result has the counts "total", "ended" and "completed", and the array "jobs", with each job''s "name", "queue", message_id, "state" and "result", in enqueue order. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged, dropped or, after a timeout, unfinished. Beyond 10,000 jobs or 16 MB, the result has resume_after; pass that as the option "after".';
+For children and needs, the result has the counts "total", "ended" and "completed", and the array "jobs", with each job''s "name", "queue", message_id, "state" and "result", in enqueue order. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged, dropped or unfinished, as it was when the wait ended. Beyond 10,000 jobs or 16 MB, the result has resume_after; pass that as the option "after".';
 
 CREATE FUNCTION queen.load_steps(message_id uuid, receipt uuid, options jsonb DEFAULT NULL)
 RETURNS json LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_load_steps';
 COMMENT ON FUNCTION queen.load_steps(uuid, uuid, jsonb) IS
-'Returns all steps of a running job for a replay, or "lost" as queen.await_step does. The array "steps" has each one''s "step", "round", "kind", "outcome" and "result", in the order in which they ended. Read the result of one marked "large" with queen.await_step. woken_by names the wait that has ended last, unless the job has saved or begun a step since.';
+'Returns all steps of a running job for a replay, or "lost" as queen.await_step does. The array "steps" has each one''s "step", "round", "kind", "outcome" and "result", in the order in which they ended. Read one that is marked "large", as unread signals are, with queen.await_step. A failure''s "then" lists what a replay must come to before any new step. "passed" has the answers of queen.had_passed, and "last" the furthest step or wait. woken_by names the wait that has ended last, unless the job has saved or begun a step since.';
 
 CREATE FUNCTION queen.step_key(idempotency_key uuid, step text, options jsonb DEFAULT NULL)
 RETURNS uuid LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_step_key';
@@ -138,7 +156,7 @@ CREATE FUNCTION queen.list_steps(queue text, message_id uuid, options jsonb DEFA
 	OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_steps';
 COMMENT ON FUNCTION queen.list_steps(text, uuid, jsonb) IS
-'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children", "needs" or "failure", and its state is an outcome of queen.await_step. A second wait or failure has a name such as "approval#2". For children and needs, "total", "ended" and "completed" count the step''s jobs. Steps last as long as their job.
+'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children", "needs", "failure" or "marker" (of queen.had_passed), and its state is an outcome of queen.await_step. A second wait or failure has a name such as "approval#2". For children and needs, "total", "ended" and "completed" count the step''s jobs. Steps last as long as their job.
 
 The option "step" selects one step and its jobs. "only" selects "steps", "jobs", "unfinished" jobs, "dead" jobs or "dependents". max_rows and "after" work as in queen.list_jobs.';
 

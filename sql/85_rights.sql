@@ -66,6 +66,8 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('dequeue_many', 'consumer'),
 		('change_visibility', 'consumer'),
 		('enqueue_children', 'consumer'),
+		('begin_step', 'consumer'),
+		('had_passed', 'consumer'),
 		('save_step', 'consumer'),
 		('await_step', 'consumer'),
 		('load_steps', 'consumer'),

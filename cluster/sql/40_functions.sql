@@ -69,7 +69,7 @@ BEGIN
 		LEFT JOIN (VALUES
 			('{push, push_batch, push_bytes, schedule, schedule_bytes, declare_cron, peek, skip}'::text[], 'key', NULL),
 			('{ack, nack, extend, release}', 'token', 'lease'),
-			('{change_visibility, requeue, complete, retry, postpone, fail, save_step, await_step, load_steps}', 'token', 'receipt'),
+			('{change_visibility, requeue, complete, retry, postpone, fail, begin_step, had_passed, save_step, await_step, load_steps}', 'token', 'receipt'),
 			('{enqueue, enqueue_bytes}', 'spread', 'CASE WHEN (delay > ''0'') IS NOT TRUE AND num_nonnulls(deliver_at, key, dedup_key, headers -> ''queen_key'') = 0
 				THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
 			('{enqueue_batch}', 'spread', 'CASE WHEN num_nonnulls(key, keys, dedup_keys) = 0 THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),

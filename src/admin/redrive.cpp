@@ -7,7 +7,7 @@
 
 #include "admin/dead_order.h"
 #include "admin/dead_selection.h"
-#include "erase/erase_lock.h"
+#include "message/erase_lock.h"
 #include "log/catalog/groups.h"
 #include "log/push/push_message.h"
 #include "message/redriven.h"
@@ -229,7 +229,8 @@ take_letters(Redrive *redrive, const QueueRow *queue)
 		}
 
 		/* it may have been buried while it was being cancelled; a cancellation locks the note before the letter */
-		const bool cancelled = may_be_cancelled && job_note_await_cancel(queue->log_id, letter.message_id);
+		const bool cancelled = may_be_cancelled && job_note_await_cancel(queue->log_id, letter.message_id) &&
+							   !job_note_spares(queue->log_id, letter.message_id, dead_flow(scan->slot));
 
 		/* letters are locked in the order of their ids, so that two calls cannot deadlock */
 		Assert(letters.count == 0 || letters.items[letters.count - 1].dead_id <= letter.dead_id);

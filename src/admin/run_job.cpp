@@ -4,7 +4,7 @@
  * Raises. Locks, to the end of the transaction: the log, as an enqueue does; for a dead job, the queue's name against an
  * erasure; then the job's rule and row. Never waits for a row of queen.messages. Runs in backends, at any isolation level.
  */
-#include "erase/erase_lock.h"
+#include "message/erase_lock.h"
 #include "jobs/steering.h"
 #include "log/push/push_message.h"
 #include "message/entrance.h"
@@ -206,7 +206,8 @@ run_letter(Run *run, const Job *job)
 	/* an erasure passes the messages before the dead letters, so it would miss the job */
 	lock_wait(erase_lock_tag(run->reader.tenant, run->reader.name), ShareLock);
 	/* it may have been buried while it was being cancelled; a cancellation locks the note before the letter */
-	if (job_note_await_cancel(run->target.queue.log_id, job->id))
+	if (const int64 log_id = run->target.queue.log_id;
+		job_note_await_cancel(log_id, job->id) && !job_note_spares(log_id, job->id, job->flow))
 		return Steered::finished;
 	if (!job_lock_letter(&run->reader, job))
 		return Steered::moved;
@@ -242,8 +243,7 @@ make_ready(Run *run, const Job *job, MessageRow *row)
 	{
 		row->tag = {};
 		if (!row->nulls[message_col_headers])
-			row->values[message_col_headers] =
-				JsonbPGetDatum(jsonb_without(DatumGetJsonbP(row->values[message_col_headers]), retries_header));
+			row->values[message_col_headers] = JsonbPGetDatum(job_headers_anew(message_row_headers(row)));
 		row->nulls[message_col_last_error] = true;
 		message_set_expiry(row, expiry_of_new(&reader->queue, 0, reader->now + run->delay));
 	}

@@ -72,7 +72,7 @@ check_may_use_lease()
 	const Oid schema = get_namespace_oid("queen", false);
 	bool may = false;
 
-	for (const char *name : {"complete", "ack", "save_step", "await_step", "enqueue_children"})
+	for (const char *name : {"complete", "ack", "save_step", "begin_step", "await_step", "enqueue_children"})
 	{
 		CatCList *functions = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
 

@@ -5,7 +5,7 @@
  */
 #include <algorithm>
 
-#include "erase/erase_lock.h"
+#include "message/erase_lock.h"
 #include "erase/erasure.h"
 #include "limits/overrides.h"
 #include "message/dead_letters.h"

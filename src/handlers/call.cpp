@@ -5,6 +5,7 @@
  */
 #include "handlers/call.h"
 
+#include "handlers/watchdog.h"
 #include "log/push/push_buffer.h"
 #include "server/calls/clipping.h"
 #include "server/calls/sql_call.h"
@@ -98,11 +99,20 @@ evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems 
 
 	watch->queue = row->queue;
 	watch->count_pushes = push_buffer_count;
-	if (is_single_job && items[0].has_steps)
-		watch->unreached =
-			wait_that_woke(steps_of_job({target->queue.queue_id, uuid_from_datum(UUIDPGetDatum(&items[0].id))}));
+	watch->limit_time = watchdog_limit_step;
+	watch->ignore_cancellations = watchdog_ignore_cancellations;
+	for (const BatchItem &item : items)
+		if (item.has_steps)
+		{
+			const char *woken_by = step_watch_add_job(
+				watch, {target->queue.queue_id, uuid_from_datum(UUIDPGetDatum(&item.id))}, item.attempt, item.headers);
+
+			watch->unreached = is_single_job ? woken_by : nullptr;
+		}
 	step_watch_run(
 		watch, [](void *fn) { (*(decltype(call) *) fn)(); }, &call);
+	for (const BatchItem &item : items)
+		step_watch_check_end(watch, &item.id, &item.lease);
 	if (is_single_job)
 		step_watch_check_wait(watch);
 	if (watch->unreached != nullptr)

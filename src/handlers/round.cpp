@@ -283,8 +283,14 @@ must_break_off(Round *round, ErrorData *error, Interruption interruption)
 void
 explain_timeout(const Round *round, ErrorData *error)
 {
-	error->message = psprintf("the handler has exceeded its time limit of %s", interval_text(round->timeout));
-	error->hint = pstrdup("Declare it with a longer timeout, up to queen.max_handler_timeout.");
+	const StepWatch::Limited &step = round->watch.limited;
+
+	error->message =
+		step.times_out_first
+			? psprintf("step \"%s\" has exceeded its time limit of %s", step.step, interval_text(step.limits.time))
+			: psprintf("the handler has exceeded its time limit of %s", interval_text(round->timeout));
+	error->hint =
+		step.times_out_first ? nullptr : pstrdup("Declare it with a longer timeout, up to queen.max_handler_timeout.");
 }
 
 void
@@ -294,6 +300,8 @@ fail(Round *round, BatchItems item, ErrorData *error)
 	/* nobody has decided that the partition may go on */
 	const bool is_final = step_watch_is_final(&round->watch, error) && !row->is_of_log();
 
+	if (!row->is_of_log())
+		with_tables([&] { step_watch_keep(&round->watch, &item[0].id, &item[0].lease); });
 	report(round, item, is_final ? DeliveryEnd::fail : DeliveryEnd::retry, handler_error_text(error));
 	round->run->failed++;
 	round->has_failed = true;

@@ -25,6 +25,8 @@ constexpr int stuck_ticks = 4000 / tick_ms;
 
 constinit TimeoutId timer = MAX_TIMEOUTS;
 constinit volatile core::Micros deadline = 0; /* 0: there is no call */
+constinit core::Micros call_deadline = 0;	  /* a step may have an earlier one */
+constinit volatile bool ignores_cancellations = false;
 constinit volatile Interruption interruption = Interruption::none;
 constinit volatile int ticks = 0;
 constinit volatile int defied_ticks = 0; /* since the process could have reacted */
@@ -44,8 +46,9 @@ reason_to_interrupt()
 		return Interruption::none;
 	if (monotonic_now() >= deadline)
 		return Interruption::timeout;
-	return my_handler_slot != nullptr && my_handler_slot->has_cancelled_job ? Interruption::cancelled_job
-																			: Interruption::none;
+	return my_handler_slot != nullptr && my_handler_slot->has_cancelled_job && !ignores_cancellations
+			   ? Interruption::cancelled_job
+			   : Interruption::none;
 }
 
 /* The server sets the latch. */
@@ -191,13 +194,33 @@ watchdog_begin_call(int64 timeout)
 	if (my_handler_slot != nullptr)
 		my_handler_slot->has_cancelled_job = false;
 	interruption = Interruption::none;
-	deadline = monotonic_now() + timeout;
+	ignores_cancellations = false;
+	call_deadline = monotonic_now() + timeout;
 	if (timer == MAX_TIMEOUTS)
 		timer = RegisterTimeout(USER_TIMEOUT, on_timeout);
-	enable_timeout_every(timer, GetCurrentTimestamp() + timeout, tick_ms);
+	(void) watchdog_limit_step(0);
+}
+
+bool
+watchdog_limit_step(int64 timeout)
+{
+	const core::Micros now = monotonic_now();
+
+	/* a function that has caught the cancel must not get more time */
+	if (interruption != Interruption::none)
+		return false;
+	deadline = timeout != 0 ? Min(now + timeout, call_deadline) : call_deadline;
+	enable_timeout_every(timer, GetCurrentTimestamp() + (deadline - now), tick_ms);
 	/* that may have put off the next tick */
 	if (reason_to_interrupt() != Interruption::none)
 		watchdog_alert();
+	return deadline < call_deadline;
+}
+
+void
+watchdog_ignore_cancellations()
+{
+	ignores_cancellations = interruption == Interruption::none;
 }
 
 Interruption

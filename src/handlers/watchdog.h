@@ -35,6 +35,12 @@ void watchdog_defer_cancels(bool defers);
 
 void watchdog_begin_call(int64 timeout);
 
+/* During a call: end it after this time, or with 0 at its own limit again. Returns whether that comes first. */
+bool watchdog_limit_step(int64 timeout);
+
+/* For the rest of the call. */
+void watchdog_ignore_cancellations();
+
 /* Why the call was cancelled, if the watchdog or the client did that. */
 Interruption watchdog_interruption();
 Interruption watchdog_end_call();

@@ -10,6 +10,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/transactions/audit.h"
+#include "workqueue/end/compensation.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
 #include "workqueue/put/key_holder.h"
@@ -53,9 +54,22 @@ cancel_timer(JobReader *reader, const Job *job)
 	return Steered::cancelled;
 }
 
-Steered
-cancel_letter(JobReader *reader, const Job *job)
+bool
+compensates(const Job *job, bool force)
 {
+	return !force && (job->flow & flow_compensates) != 0;
+}
+
+Steered
+cancel_letter(JobReader *reader, const Job *job, bool force)
+{
+	/* the pulse revives it */
+	if (compensates(job, force))
+	{
+		job_note_cancel(reader->queue.log_id, job->id);
+		job_news_append({NewsTopic::job_cancelling, {reader->queue.queue_id, job->id}});
+		return Steered::cancelling;
+	}
 	if (!job_lock_letter(reader, job))
 		return Steered::moved;
 	job_end_dead(&reader->queue, job->slot, JobEnd::cancelled);
@@ -97,8 +111,21 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 		return Steered::finished;
 	/* a duplicate that this transaction has dropped for the job was given its id */
 	successor_forget(job->id);
+	if (compensates(job, force) && job->state < JobState::dead && (job->flow & flow_cancelled) != 0)
+		return Steered::cancelling;
+	if (compensates(job, force) && !is_leased && job->state != JobState::cancelled)
+	{
+		if (compensation_try_to_begin(&reader->messages, queue, job->slot, reader->snapshot))
+		{
+			/* or producers would take the locked row for a running job, and drop their duplicates */
+			job_note_add(queue->log_id, job->id, JobNote::cancelled);
+			return Steered::cancelling;
+		}
+		if (!row_is_locked(job->slot))
+			return Steered::moved;
+	}
 	/* a worker that has sent its next run would wait for the row while it has the key, which we may want next */
-	if (!is_leased || (force && job_key_user(queue->log_id, job->dedup_hash) != KeyUser::other))
+	else if (!is_leased || (force && job_key_user(queue->log_id, job->dedup_hash) != KeyUser::other))
 	{
 		if (message_delete_unless_locked(&reader->messages, row, reader->snapshot, queue->queue_id))
 		{
@@ -108,7 +135,6 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 			ended.nulls[message_col_receipt] |= is_leased;
 			if (is_leased)
 				history_add_cancelled(queue, row);
-			/* or producers would take the locked row for a running job, and drop their duplicates */
 			job_note_add(queue->log_id, job->id, JobNote::cancelled);
 			job_end(&reader->messages, queue, &ended, JobEnd::cancelled, job->attempts);
 			return Steered::cancelled;
@@ -117,9 +143,13 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 			return Steered::moved;
 	}
 	leave_note(queue->log_id, job);
+	/* even if it is only about to ask for compensation */
+	if (force && !tables_await_update())
+		job_note_add(queue->log_id, job->id, JobNote::forced);
 	/* even a job without steps may be about to wait for its first children */
 	job_news_append({NewsTopic::job_cancelling, {queue->queue_id, job->id}});
-	handler_note_cancellation(row->tag.worker);
+	if (!compensates(job, force))
+		handler_note_cancellation(row->tag.worker);
 	message_leave(&reader->messages, row, queue->queue_id);
 	/* a consumer that has buried the job did so without seeing the note */
 	if (job_has_arrived(reader, job->id, JobPlace::dead))
@@ -140,7 +170,7 @@ cancel(Name queue, const core::Uuid &id, bool force)
 			return cancel_timer(&reader, job);
 		if (job->place == JobPlace::message)
 			return cancel_message(&reader, job, force);
-		return job->place == JobPlace::dead ? cancel_letter(&reader, job) : Steered::finished;
+		return job->place == JobPlace::dead ? cancel_letter(&reader, job, force) : Steered::finished;
 	});
 
 	job_reader_close(&reader);

@@ -13,6 +13,37 @@
 namespace queen
 {
 
+namespace
+{
+
+int32
+forget_failures(const JobRef &job, const char *name)
+{
+	int32 forgotten = 0;
+	IndexScan scan;
+	JobStep failure;
+
+	steps_open(&scan, RowExclusiveLock);
+	while (step_find(&scan, job, step_name_stored({name, forgotten + 1, true}), &failure))
+	{
+		delete_row(scan.table, &failure.tid);
+		forgotten++;
+	}
+	index_scan_close(&scan);
+	CommandCounterIncrement();
+	/* the job is meant to go another way now, also after the failures that stay */
+	for (JobStep step : forgotten > 0 && !tables_await_update() ? steps_of_job(job) : LocalArray<JobStep>{})
+		if (step.kind == StepKind::failure || step.kind == StepKind::saved)
+		{
+			step.next = off_the_way;
+			step_update(step);
+		}
+	CommandCounterIncrement();
+	return forgotten;
+}
+
+} // namespace
+
 QUEEN_FUNCTION(queen_forget_failure)
 
 /* queen.forget_failure(queue, message_id, step, options) returns integer */
@@ -38,19 +69,7 @@ queen_forget_failure(PG_FUNCTION_ARGS)
 	});
 
 	if (verdict == Steered::dead && reader.has_queue)
-	{
-		IndexScan scan;
-		JobStep failure;
-
-		steps_open(&scan, RowExclusiveLock);
-		while (step_find(&scan, {reader.queue.queue_id, id}, step_name_stored({step, forgotten + 1, true}), &failure))
-		{
-			delete_row(scan.table, &failure.tid);
-			forgotten++;
-		}
-		index_scan_close(&scan);
-		CommandCounterIncrement();
-	}
+		forgotten = forget_failures({reader.queue.queue_id, id}, step);
 	job_reader_close(&reader);
 	PG_RETURN_INT32(forgotten);
 }

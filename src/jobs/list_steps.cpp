@@ -105,7 +105,7 @@ step_time_cell(TimestampTz at)
 void
 put_step(StepList *list, const JobStep &step, int number)
 {
-	const char *state = step.outcome != nullptr					? step.outcome
+	const char *state = step.outcome != nullptr					? step.shown_outcome()
 						: strcmp(step.name, list->awaited) == 0 ? "waiting"
 																: "pending";
 	const auto count = [&](int32 value) { return null_if(!step.has_links(), value); };
@@ -166,14 +166,15 @@ put_linked(StepList *list, const JobLink &link, Only part, const char *state, co
 void
 put_need(StepList *list, const JobLink &link)
 {
-	const char *state = link.need_end;
+	const bool is_counted = link.need_end != nullptr && !link.is_late();
+	const char *state = is_counted ? link.need_end : nullptr;
 	JobStep end = {};
 
-	if (list->only == only_dead && link.dead_since == DT_NOEND && !fate_is(state, "dead"))
+	if (list->only == only_dead && !link.is_late() && !fate_is(link.state(), "dead"))
 		return;
 	if (state == nullptr)
 		state = need_fate(&list->finder, link.need);
-	if (list->only == only_unfinished && (link.need_end != nullptr || (state != nullptr && !fate_is(state, "dead"))))
+	if (list->only == only_unfinished && (is_counted || (state != nullptr && !fate_is(state, "dead"))))
 		return;
 	if (list->only == only_dead && !fate_is(state, "dead"))
 		return;

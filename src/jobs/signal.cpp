@@ -48,19 +48,46 @@ signal_arguments(FunctionCallInfo fcinfo)
 	return signal;
 }
 
+/* Another kind of step has not, so that the signal is refused. Its row stays unlocked, since the job may have it. */
+bool
+has_ended(IndexScan *scan, const JobRef &job, const char *name, int32 round)
+{
+	JobStep step;
+
+	return step_find(scan, job, step_name_stored({name, round}), &step) && step.outcome != nullptr &&
+		   (step.kind == StepKind::signal || step.kind == StepKind::sleep);
+}
+
+/* A job may have had thousands of these signals, so bisect. */
+int32
+first_open_round(const JobRef &job, const char *name)
+{
+	int32 low = 1;
+	IndexScan scan;
+
+	steps_open(&scan, RowExclusiveLock);
+	for (int32 high = has_ended(&scan, job, name, low) ? max_steps + 1 : low; low < high;)
+		if (const int32 middle = (low + high) / 2; has_ended(&scan, job, name, middle))
+			low = middle + 1;
+		else
+			high = middle;
+	index_scan_close(&scan);
+	return low;
+}
+
 /* Returns too_late if this wait has ended, and absent if it has not begun and the signal must not be kept for it. */
 Steered
-write_signal(const JobRef &job, const Signal &signal, int32 round)
+write_signal(const JobRef &job, const Signal &signal, int32 round, bool job_waits)
 {
 	JobStep step = step_new(job, step_name_stored({signal.step, round}), StepKind::signal);
 	Steered verdict = round == 1 ? Steered::signalled : Steered::kept;
+	const char *unread = tables_await_update() ? "signalled" : JobStep::unread;
 
-	/* a job may have waited thousands of times, so leave those rows unlocked */
-	if (JobStep earlier; round > 1 && step_look_up(job, step.name, &earlier) && earlier.outcome != nullptr)
-		return Steered::too_late;
 	if (round > 1 && !signal.is_kept && !step_has_begun(job, step.name))
 		return Steered::absent;
-	step.write("signalled", signal.result);
+	if (round > max_steps)
+		raise_too_many_steps(job);
+	step.write(unread, signal.result);
 	step.created_at = step.written_at;
 	if (!step_insert_or_lock(&step))
 	{
@@ -71,7 +98,8 @@ write_signal(const JobRef &job, const Signal &signal, int32 round)
 		const bool is_late = step.deadline <= GetCurrentTimestamp();
 
 		verdict = is_late ? Steered::too_late : Steered::signalled;
-		step.write(is_late ? "timed_out" : "signalled", is_late ? 0 : signal.result);
+		/* one that ends a wait counts as read, which saves the job a write */
+		step.write(is_late ? "timed_out" : job_waits ? "signalled" : unread, is_late ? 0 : signal.result);
 		step_update(step);
 	}
 	job_resume(job, step.name);
@@ -96,11 +124,13 @@ Steered
 send_signal(JobReader *reader, const core::Uuid &id, const Signal &signal)
 {
 	const char *awaited = nullptr;
+	bool job_waits = false;
 	Steered verdict = job_steer(reader, id, [&](const Job *job) {
 		/* in a cluster, a timer moves with its bucket, and takes only committed signals along */
 		if (job->place == JobPlace::timer)
 			node_check_bucket(reader->name, default_partition);
-		if (job->state == JobState::waiting && (job->flow & flow_wakes_on_any) == 0)
+		job_waits = job->state == JobState::waiting;
+		if (job_waits && (job->flow & flow_wakes_on_any) == 0)
 			awaited = TextDatumGetCString(job->row.values[message_col_awaited_step]);
 		return job->state > JobState::dead ? Steered::finished : Steered::too_late;
 	});
@@ -113,8 +143,8 @@ send_signal(JobReader *reader, const core::Uuid &id, const Signal &signal)
 
 	const JobRef job = {reader->queue.queue_id, id};
 
-	for (int32 round = 1; verdict == Steered::too_late; round++)
-		verdict = write_signal(job, signal, round);
+	for (int32 round = first_open_round(job, signal.step); verdict == Steered::too_late; round++)
+		verdict = write_signal(job, signal, round, job_waits);
 	if (verdict == Steered::signalled && awaited != nullptr)
 		notice_other_wait(job, awaited, signal.step);
 	return verdict == Steered::absent ? Steered::too_late : verdict;

@@ -60,6 +60,8 @@ wait_of_running(const JobReader *reader, const Job *job, const Session *holder)
 
 	if (claim == JobClaim::cancelled)
 		return {"cancelling", "It has been cancelled, and will not be delivered again.", job->visible_until};
+	if (claim == JobClaim::compensation || (job->flow & flow_cancelled) != 0)
+		return {"cancelling", "It has been cancelled, but may clean up first.", job->visible_until};
 	if (claim == JobClaim::replaced)
 		return {"replacing", "It has been replaced, and will not be delivered again.", job->visible_until};
 	if (holder == nullptr && !job->uncommitted && !RecoveryInProgress())
@@ -101,6 +103,11 @@ wait_for_step(const JobReader *reader, const Job *job, const Session *holder)
 	if (step.outcome != nullptr || step.dooms_job())
 		return job->held ? wait_for_transaction(holder)
 						 : JobWait{"due", psprintf("Its wait is about to end.%s", unattended)};
+	if ((job->flow & flow_cancelled) != 0)
+		return {"cancelling",
+				psprintf("It has been cancelled, but its wait \"%s\" is not cancellable. With force, it ends at once.",
+						 step_name_shown(name)),
+				job->run_at};
 	if (step.kind == StepKind::sleep)
 		return {"sleep", psprintf("It sleeps in step \"%s\".", step_name_shown(name)), job->run_at};
 	if (!step.has_links())

@@ -86,7 +86,7 @@ step_line(const JobStep &step)
 	line.set(step_col_ended, Int32GetDatum(step.ended), !step.has_links());
 	line.set(step_col_completed, Int32GetDatum(step.completed), !step.has_links());
 	set_text(&line, step_col_outcome, step.outcome);
-	set_text(&line, step_col_failure, step.failure);
+	set_text(&line, step_col_failure, step.remark());
 	line.set(step_col_result, step.result, step.result == 0);
 	return line;
 }
@@ -219,6 +219,9 @@ line_set_flow(Line *line, int16 flow)
 	line->set(job_line_has_steps, BoolGetDatum((flow & flow_has_steps) != 0));
 	line->set(job_line_is_needed, BoolGetDatum((flow & flow_is_needed) != 0));
 	line->set(job_line_needs_unmet, BoolGetDatum((flow & flow_needs_unmet) != 0));
+	line->set(job_line_compensates, BoolGetDatum((flow & flow_compensates) != 0));
+	line->set(job_line_cancelled, BoolGetDatum((flow & flow_cancelled) != 0));
+	line->set(job_line_is_compensating, BoolGetDatum((flow & flow_is_compensating) != 0));
 }
 
 } // namespace queen

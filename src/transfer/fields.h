@@ -50,9 +50,9 @@ struct LineFields
 /* In the order of LineType. */
 extern const LineFields line_fields[(int) LineType::end + 1];
 
-inline constexpr JobNote job_notes[] = {JobNote::lost,	 JobNote::cancelled, JobNote::met,
-										JobNote::wanted, JobNote::replaced,	 JobNote::passed};
-inline constexpr const char *job_note_words[] = {"lost", "cancelled", "met", "wanted", "replaced", "passed"};
+inline constexpr JobNote job_notes[] = {JobNote::lost,	   JobNote::cancelled, JobNote::met,   JobNote::wanted,
+										JobNote::replaced, JobNote::passed,	   JobNote::forced};
+inline constexpr const char *job_note_words[] = {"lost", "cancelled", "met", "wanted", "replaced", "passed", "forced"};
 
 } // namespace queen
 

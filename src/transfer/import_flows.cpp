@@ -48,20 +48,16 @@ namespace
 using FlowMember = FlowImport::Member;
 
 /* In the order of StepKind. */
-constexpr const char *step_kinds[] = {"saved", "signal", "sleep", "children", "failure", "needs", "end"};
-constexpr const char *failure_outcomes[] = {"failed"};
+constexpr const char *step_kinds[] = {"saved", "signal", "sleep", "children", "failure", "marker", "needs", "end"};
+constexpr const char *failure_outcomes[] = {"failed", "cancelled"};
 constexpr const char *saved_outcomes[] = {"saved"};
-constexpr const char *signal_outcomes[] = {"signalled", "timed_out"};
-constexpr const char *linked_outcomes[] = {"ended", "timed_out"};
-constexpr const char *need_ends[] = {"dead",	  "completed", "cancelled", "replaced", "expired",
-									 "discarded", "deleted",   "erased",	"purged",	"dropped"};
-constexpr std::span<const char *const> outcomes_by_kind[] = {saved_outcomes,
-															 signal_outcomes,
-															 signal_outcomes,
-															 linked_outcomes,
-															 failure_outcomes,
-															 linked_outcomes,
-															 std::span(need_ends).subspan(1)};
+constexpr const char *signal_outcomes[] = {"signalled", "timed_out", "cancelled", JobStep::unread};
+constexpr const char *linked_outcomes[] = {"ended", "timed_out", "cancelled"};
+constexpr const char *need_ends[] = {"unfinished", "dead",	  "completed", "cancelled", "replaced", "expired",
+									 "discarded",  "deleted", "erased",	   "purged",	"dropped"};
+constexpr std::span<const char *const> outcomes_by_kind[] = {
+	saved_outcomes,	  signal_outcomes, signal_outcomes, linked_outcomes,
+	failure_outcomes, saved_outcomes,  linked_outcomes, std::span(need_ends).subspan(2)};
 
 constexpr const char *hint_for_edits = "Keep or remove all lines of a flow, and leave them in their order.";
 
@@ -96,29 +92,31 @@ step_of_line(const Import *in, const Line *line)
 {
 	const auto kind = (StepKind) line_word(line, step_col_kind, step_kinds);
 	const auto count = [&](int column) { return DatumGetInt32(line->values[column]); };
-	const JobStep step = {.job = {in->queue.queue_id, uuid_from_datum(line->values[step_col_job_id])},
-						  .name = line->has(step_col_step) ? line->cstring(step_col_step) : end_step,
-						  .kind = kind,
-						  .created_at = line->int8(step_col_created_at),
-						  .deadline = line->int8(step_col_deadline, DT_NOEND),
-						  .written_at = line->int8(step_col_written_at, DT_NOEND),
-						  .total = count(step_col_total),
-						  .ended = count(step_col_ended),
-						  .completed = count(step_col_completed),
-						  .outcome = line->cstring(step_col_outcome),
-						  .failure = line->cstring(step_col_failure),
-						  .result = line->values[step_col_result]};
+	JobStep step = {.job = {in->queue.queue_id, uuid_from_datum(line->values[step_col_job_id])},
+					.name = line->has(step_col_step) ? line->cstring(step_col_step) : end_step,
+					.kind = kind,
+					.created_at = line->int8(step_col_created_at),
+					.deadline = line->int8(step_col_deadline, DT_NOEND),
+					.written_at = line->int8(step_col_written_at, DT_NOEND),
+					.total = count(step_col_total),
+					.ended = count(step_col_ended),
+					.completed = count(step_col_completed),
+					.outcome = line->cstring(step_col_outcome),
+					.result = line->values[step_col_result]};
 	const bool is_written = step.outcome != nullptr;
 	const bool can_be_written =
 		kind == StepKind::signal || (kind == StepKind::sleep && step.deadline != DT_NOEND) || step.ended < step.total;
 
+	step.set_remark(line->cstring(step_col_failure));
 	if (is_written)
 		(void) line_word(line, step_col_outcome, outcomes_by_kind[(int) kind]);
 	if (line->has(step_col_step) == (kind == StepKind::end) ||
 		(strcmp(step.name, needs_step) == 0) != (kind == StepKind::needs) ||
 		step_name_parse(step.name).is_failure != (kind == StepKind::failure) ||
+		step_name_parse(step.name).is_marker != (kind == StepKind::marker) ||
 		(step_name_parse(step.name).round > 1 && (kind == StepKind::saved || step.has_links())) ||
-		(!step.has_links() && ((step.total | step.ended | step.completed) != 0 || step.failure != nullptr)))
+		(!step.has_links() && (step.total | step.ended | step.completed) != 0) ||
+		(step.next != nullptr && kind != StepKind::failure && (kind != StepKind::saved || *step.next != '\0')))
 		raise_bad_line(psprintf("step, failure or the counts do not fit kind \"%s\"", step_kind_name(kind)));
 	if (line->has(step_col_written_at) != is_written || (!is_written && (!can_be_written || step.result != 0)))
 		raise_bad_line("this step needs both outcome and written_at");
@@ -231,6 +229,9 @@ import_flow_of(const Import *in, const Line *line, int id_column)
 	const auto flow =
 		(int16) (line->is_true(job_line_has_steps) * flow_has_steps |
 				 line->is_true(job_line_is_needed) * flow_is_needed | needs_unmet * flow_needs_unmet |
+				 line->is_true(job_line_compensates) * flow_compensates |
+				 line->is_true(job_line_cancelled) * flow_cancelled |
+				 line->is_true(job_line_is_compensating) * flow_is_compensating |
 				 (awaited != nullptr && !needs_unmet && line->is_true(job_line_wakes_on_any)) * flow_wakes_on_any);
 
 	if (((awaited != nullptr || needs_unmet) && (flow & flow_has_steps) == 0) ||
@@ -281,8 +282,11 @@ import_link(const Import *in, Line *line)
 	flows->step.total--;
 	if (line->has(link_col_need_end))
 	{
-		flows->step.ended--;
-		flows->step.completed -= strcmp(need_ends[line_word(line, link_col_need_end, need_ends)], "completed") == 0;
+		const JobLink link = {.is_strict = is_strict,
+							  .need_end = need_ends[line_word(line, link_col_need_end, need_ends)]};
+
+		flows->step.ended -= !link.is_late();
+		flows->step.completed -= strcmp(link.need_end, "completed") == 0;
 	}
 	else if (need == nullptr || (!need->has_ended && (need->flow & flow_is_needed) == 0))
 		refuse_job(need_id, "is needed, but the export has neither its end nor its line with is_needed");

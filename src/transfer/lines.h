@@ -133,9 +133,12 @@ enum JobLine : int
 	job_line_uncounted,
 	job_line_requeued,
 	job_line_regained,
-	job_line_has_steps, /* these three also of a dead letter */
+	job_line_has_steps, /* these six also of a dead letter */
 	job_line_is_needed,
 	job_line_needs_unmet,
+	job_line_compensates,
+	job_line_cancelled,
+	job_line_is_compensating,
 	job_line_wakes_on_any,
 };
 

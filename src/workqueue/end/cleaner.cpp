@@ -12,6 +12,7 @@
 #include "server/memory/row_context.h"
 #include "server/processes/agenda.h"
 #include "server/transactions/subtransaction.h"
+#include "workqueue/end/compensation.h"
 #include "workqueue/end/ending.h"
 
 namespace queen
@@ -52,6 +53,8 @@ end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row
 {
 	const JobClaim claim = job_note_claim(messages, scan->slot);
 
+	if (claim == JobClaim::compensation && queue_find_by_log(row->log_id, queue))
+		return compensation_try_to_begin(messages, queue, scan->slot, scan->snapshot);
 	if (claim == JobClaim::held || !message_delete_unless_locked(messages, row, scan->snapshot, 0))
 		return false;
 	/* the messages of a purged log just go */
@@ -81,10 +84,13 @@ end_noted_message(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot
 		const JobClaim claim = job_note_claim(&messages, scan.slot);
 
 		message_row_read(scan.slot, &row);
-		gone = (claim == JobClaim::cancelled || claim == JobClaim::replaced) &&
-			   !message_is_leased(&row, GetCurrentTimestamp()) &&
-			   message_delete_unless_locked(&messages, &row, snapshot, queue->queue_id);
-		if (gone)
+		if (claim == JobClaim::none)
+			gone = (row.flow & flow_cancelled) != 0;
+		else if (claim == JobClaim::held || message_is_leased(&row, GetCurrentTimestamp()))
+			gone = false;
+		else if (claim == JobClaim::compensation)
+			gone = compensation_try_to_begin(&messages, queue, scan.slot, snapshot);
+		else if ((gone = message_delete_unless_locked(&messages, &row, snapshot, queue->queue_id)))
 			job_end(&messages, queue, &row, claim == JobClaim::cancelled ? JobEnd::cancelled : JobEnd::replaced,
 					deliveries_of(&messages, &row));
 	}
@@ -105,7 +111,8 @@ end_cancelled_letter(const QueueRow *queue, const core::Uuid &id, Snapshot snaps
 	for (index_scan_start(&scan, {&id}); gone && index_scan_next(&scan);)
 		if (slot_int8(scan.slot, dead_col_queue_id) == queue->queue_id)
 		{
-			gone = delete_row_unless_locked(scan.table, &scan.slot->tts_tid, snapshot);
+			gone = !job_note_spares(queue->log_id, id, dead_flow(scan.slot)) &&
+				   delete_row_unless_locked(scan.table, &scan.slot->tts_tid, snapshot);
 			if (gone)
 				job_end_dead(queue, scan.slot, JobEnd::cancelled);
 		}

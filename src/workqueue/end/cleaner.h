@@ -35,7 +35,7 @@ bool exhausted_bury_step(BurialPosition *at, TimestampTz began);
 /* The same for all of one queue, with those that a lowered maximum has exhausted during their retry delay. */
 void exhausted_bury_all(const QueueRow *queue);
 
-/* End a job that was cancelled or replaced while a consumer had it. Returns false if it remains. */
+/* End a job that was cancelled or replaced while a consumer had it, or have it compensate. Returns false if it still needs its note. */
 bool noted_job_end(const QueueRow *queue, const core::Uuid &id, JobNote note);
 
 /* Might a user's trigger or constraint refuse the record of a job's end? */

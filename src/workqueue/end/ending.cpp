@@ -73,8 +73,8 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 	if (const Datum error = final_error(row); error != 0)
 		put(dead_col_error, error);
 	/* a letter that is run again starts with no attempts */
-	if (!nulls[dead_col_headers] && jsonb_member(DatumGetJsonbP(values[dead_col_headers]), retries_header) != nullptr)
-		put(dead_col_headers, JsonbPGetDatum(jsonb_without(DatumGetJsonbP(values[dead_col_headers]), retries_header)));
+	if (!nulls[dead_col_headers])
+		put(dead_col_headers, JsonbPGetDatum(job_headers_anew(DatumGetJsonbP(values[dead_col_headers]))));
 	if (end == JobEnd::expired)
 	{
 		const char *error = "expired before it was completed";
@@ -122,6 +122,8 @@ tell_flow(const QueueRow *queue, const core::Uuid &id, int16 flow, JobEnd end, b
 		job_end_needed(queue, id, name_of(end), 0);
 	if ((flow & flow_has_steps) != 0 && (end == JobEnd::cancelled || is_replacement(end)))
 		job_news_append({NewsTopic::job_cancelled, job});
+	if ((flow & flow_has_steps) != 0 && !is_dead && end != JobEnd::erased && job_has_unread_signals(job))
+		job_news_append({NewsTopic::signals_unread, job});
 }
 
 RunOutcome
@@ -166,6 +168,42 @@ job_header_count(Jsonb *headers, const char *name)
 	return number >= 1 && number == std::floor(number) ? (int32) Min(number, max_attempts_limit) : 0;
 }
 
+Jsonb *
+job_headers_anew(Jsonb *headers)
+{
+	for (const char *name : {retries_header, step_attempts_header})
+		if (jsonb_member(headers, name) != nullptr)
+			headers = jsonb_without(headers, name);
+	return headers;
+}
+
+bool
+job_restart_attempts(MessageRow *row, int32 excused, int32 of_step)
+{
+	Jsonb *const before = message_row_headers(row);
+	Jsonb *headers = before;
+
+	if (excused > job_header_count(headers, retries_header))
+		headers = jsonb_with(headers, retries_header, psprintf("%d", excused));
+	if (of_step != job_header_count(headers, step_attempts_header))
+		headers = of_step != 0 ? jsonb_with(headers, step_attempts_header, psprintf("%d", of_step))
+							   : jsonb_without(headers, step_attempts_header);
+	if (headers == before)
+		return false;
+	row->values[message_col_headers] = JsonbPGetDatum(headers);
+	row->nulls[message_col_headers] = headers == nullptr;
+	return true;
+}
+
+int32
+job_attempts_limit(int32 of_queue, Jsonb *headers)
+{
+	for (const char *name : {step_attempts_header, max_attempts_header})
+		if (const int32 limit = job_header_count(headers, name); limit != 0)
+			return limit;
+	return of_queue;
+}
+
 int32
 job_max_attempts(int32 of_queue, Datum headers)
 {
@@ -173,8 +211,7 @@ job_max_attempts(int32 of_queue, Datum headers)
 		return of_queue;
 
 	Jsonb *object = DatumGetJsonbP(headers);
-	const int32 own = job_header_count(object, max_attempts_header);
-	const int32 allowed = (own != 0 ? own : of_queue) + job_header_count(object, retries_header);
+	const int32 allowed = job_attempts_limit(of_queue, object) + job_header_count(object, retries_header);
 
 	if (JsonbPGetDatum(object) != headers)
 		pfree(object);
@@ -195,6 +232,8 @@ job_max_attempts(const QueueRow *queue, const MessageRow *row)
 JobEnd
 job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now)
 {
+	if (claim == JobClaim::compensation)
+		return JobEnd::none;
 	if (claim == JobClaim::cancelled)
 		return JobEnd::cancelled;
 	/* no dead letter for a replaced job, since a redrive would run it after its replacement */

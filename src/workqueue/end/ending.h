@@ -34,8 +34,23 @@ enum class JobEnd
 /* The header that counts the retries that a job's framework has decided on. Each adds one to the attempts allowed. */
 inline constexpr const char *retries_header = "queen_retries";
 
+/* The attempts of the step under way, in place of the job's own. */
+inline constexpr const char *step_attempts_header = "queen_step_attempts";
+
 /* The value of such a header, capped, if it is a positive integer, or else 0. headers may be null. */
 int32 job_header_count(Jsonb *headers, const char *name);
+
+/* Without those two, for a job that starts with no attempts. */
+Jsonb *job_headers_anew(Jsonb *headers);
+
+/*
+ * Let the limit and the backoff ignore so many attempts, and set or remove the step's limit. The column goes on, since the
+ * history and rollbacks are kept by it. Returns whether the row has changed.
+ */
+bool job_restart_attempts(MessageRow *row, int32 excused, int32 of_step = 0);
+
+/* The limit of the step under way, or else the job's own, or else the queue's. */
+int32 job_attempts_limit(int32 of_queue, Jsonb *headers);
 
 /* How many attempts those headers allow. headers is a jsonb, or 0. */
 int32 job_max_attempts(int32 of_queue, Datum headers);

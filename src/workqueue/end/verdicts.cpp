@@ -16,6 +16,7 @@
 #include "server/calls/uuids.h"
 #include "server/memory/local_cache.h"
 #include "server/rights/rights.h"
+#include "workqueue/end/compensation.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
 #include "workqueue/rows/delivery_rows.h"
@@ -58,6 +59,17 @@ note_start(MessageRow *row, const JobVerdict *verdict)
 									Min(GetCurrentTimestamp() - verdict->ran, row->visible_at)));
 }
 
+/* The reader's row is deleted. */
+void
+end_as_cancelled(ReceiptReader *reader)
+{
+	MessageRow row = reader->row;
+
+	row.nulls[message_col_receipt] = true;
+	history_add_cancelled(&reader->queue, &row);
+	job_end(&reader->messages, &reader->queue, &row, JobEnd::cancelled, row.attempts);
+}
+
 /* The reader has found the job. */
 bool
 complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *completed)
@@ -72,6 +84,11 @@ complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *comple
 		message_delete(messages, &reader->row, reader->queue.queue_id);
 	}
 	note_start(&reader->row, verdict);
+	if ((reader->row.flow & flow_is_compensating) != 0)
+	{
+		end_as_cancelled(reader);
+		return true;
+	}
 	history_add_completed(completed, &reader->queue, &reader->row, verdict->detail);
 	if ((reader->row.flow & flow_is_needed) != 0)
 		job_end_needed(&reader->queue, uuid_from_datum(reader->row.values[message_col_id]),
@@ -91,6 +108,8 @@ complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *comple
 JobEnd
 end_of(const QueueRow *queue, const MessageRow *row, JobClaim claim, DeliveryEnd verdict)
 {
+	if (claim == JobClaim::compensation)
+		return JobEnd::none;
 	if (verdict == DeliveryEnd::replace && claim == JobClaim::none)
 		return JobEnd::superseded;
 
@@ -120,11 +139,10 @@ delay_of(const QueueRow *queue, const MessageRow *row, const JobVerdict *verdict
 bool
 may_start_again(const QueueRow *queue, const MessageRow *row)
 {
-	const int32 own = job_header_count(message_row_headers(row), max_attempts_header);
-
 	if (row->tag.phase == DeliveryPhase::unstarted)
 		return true;
-	return row->tag.phase != DeliveryPhase::once && (own != 0 ? own : queue->options.max_delivery_attempts) > 1;
+	return row->tag.phase != DeliveryPhase::once &&
+		   job_attempts_limit(queue->options.max_delivery_attempts, message_row_headers(row)) > 1;
 }
 
 void
@@ -332,7 +350,7 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 		revise(&reader->messages, queue, &row, verdict->revision);
 
 	const JobEnd end = end_of(queue, &row, claim, said);
-	const int64 delay = end == JobEnd::none ? delay_of(queue, &row, verdict) : 0;
+	const int64 delay = end == JobEnd::none && claim != JobClaim::compensation ? delay_of(queue, &row, verdict) : 0;
 
 	if (verdict->awaited_step != nullptr)
 		type_note(queue, &row, {JobOutcome::waiting, reader->row.attempts});
@@ -341,7 +359,15 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 						  delay);
 	if (end == JobEnd::none)
 	{
-		put_back(reader, &row, verdict, delay);
+		const JobVerdict at_once = {.end = DeliveryEnd::postpone};
+
+		if (claim == JobClaim::compensation)
+			compensation_mark(&row, row.attempts);
+		/* the job has gone on without the step whose limit it has */
+		else if (verdict->awaited_step != nullptr &&
+				 job_header_count(message_row_headers(&row), step_attempts_header) != 0)
+			(void) job_restart_attempts(&row, row.attempts);
+		put_back(reader, &row, claim == JobClaim::compensation ? &at_once : verdict, delay);
 		return {said == DeliveryEnd::retry ? ReportStatus::retrying : ReportStatus::done, delay};
 	}
 	message_delete(&reader->messages, &reader->row, queue->queue_id);
@@ -354,14 +380,10 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 bool
 delivery_end_if_cancelled(ReceiptReader *reader)
 {
-	MessageRow row = reader->row;
-
 	if (job_note_claim(&reader->messages, reader->scan.slot) != JobClaim::cancelled)
 		return false;
-	row.nulls[message_col_receipt] = true;
 	message_delete(&reader->messages, &reader->row, reader->queue.queue_id);
-	history_add_cancelled(&reader->queue, &row);
-	job_end(&reader->messages, &reader->queue, &row, JobEnd::cancelled, row.attempts);
+	end_as_cancelled(reader);
 	return true;
 }
 

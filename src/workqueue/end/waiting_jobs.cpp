@@ -89,8 +89,8 @@ failed_step_of(const JobRef &job)
 
 	steps_open(&scan, RowExclusiveLock);
 	for (index_scan_start(&scan, {job.queue_id, &job.id}); name == nullptr && index_scan_next(&scan);)
-		if (const char *failure = slot_cstring(scan.slot, step_col_failure); failure != nullptr && *failure == '\0')
-			name = slot_cstring(scan.slot, step_col_step);
+		if (const JobStep step = step_read(scan.slot); step.failure != nullptr && !step.dooms_job())
+			name = step.name;
 	index_scan_close(&scan);
 	return name;
 }

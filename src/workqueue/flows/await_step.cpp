@@ -3,6 +3,8 @@
  *
  * Raises. Locks, to the end of the transaction: the job's row, then the steps. Runs in backends, at any isolation level.
  */
+#include <algorithm>
+
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
@@ -29,12 +31,13 @@ enum Option : int
 	opt_failure,
 	opt_also,
 	opt_wake_on,
+	opt_cancellable,
 	option_count,
 };
 
-constexpr JsonField await_fields[option_count] = {{"wait", BOOLOID},   {"sleep", BOOLOID},	 {"after", UUIDOID},
-												  {"round", INT4OID},  {"failure", INT4OID}, {"also", JSONBOID},
-												  {"wake_on", TEXTOID}};
+constexpr JsonField await_fields[option_count] = {{"wait", BOOLOID},	{"sleep", BOOLOID},		 {"after", UUIDOID},
+												  {"round", INT4OID},	{"failure", INT4OID},	 {"also", JSONBOID},
+												  {"wake_on", TEXTOID}, {"cancellable", BOOLOID}};
 
 /* What a call waits for. */
 struct Wait
@@ -42,6 +45,7 @@ struct Wait
 	const char *step; /* as it is stored */
 	StepKind kind;
 	TimestampTz deadline;
+	bool is_cancellable;
 };
 
 constexpr int jobs_per_page = 10000;
@@ -61,7 +65,7 @@ write_need(JsonWriter *out, JobFinder *finder, const JobLink &link)
 	string("name", link.need_name);
 	string("queue", job_finder_queue_name(finder, link.need.queue_id));
 	out->uuid("message_id", &link.need.id);
-	string("state", link.need_end != nullptr ? link.need_end : link.dead_since != DT_NOEND ? "dead" : "unfinished");
+	string("state", link.state());
 	out->raw("result", result != 0 ? JsonbToCString(nullptr, &DatumGetJsonbP(result)->root, 0) : "null");
 	out->close('}');
 }
@@ -145,9 +149,9 @@ lock_briefly(const JobStep &wanted, JobStep *step)
 
 /* Lock a wait's step, which is added if necessary, and bring its deadline up to date. Returns false if it is busy. */
 bool
-open_wait(const JobRef &job, const Wait &wait, JobStep *step)
+open_wait(RunningJob *running, const Wait &wait, JobStep *step)
 {
-	JobStep wanted = step_new(job, wait.step, wait.kind);
+	JobStep wanted = step_new(running->job, wait.step, wait.kind);
 
 	wanted.deadline = wait.deadline;
 	if (!lock_briefly(wanted, step))
@@ -157,7 +161,14 @@ open_wait(const JobRef &job, const Wait &wait, JobStep *step)
 	/* a deployment may have shortened the timeout, or the clock may have been set back */
 	const TimestampTz until = Min(wait.deadline, step->deadline);
 
-	if (step->outcome == nullptr && !step->dooms_job() && (until <= now || until != step->deadline))
+	if (wait.is_cancellable && (step->outcome == nullptr || step->dooms_job()) && running_job_is_cancelled(running))
+	{
+		step->outcome = step->failure = nullptr;
+		step->write("cancelled");
+		step_update(*step);
+		running_job_begin_compensation(running);
+	}
+	else if (step->outcome == nullptr && !step->dooms_job() && (until <= now || until != step->deadline))
 	{
 		step->deadline = until;
 		if (until <= now)
@@ -177,14 +188,14 @@ await(RunningJob *running, const LocalArray<Wait> &waits, bool wakes_on_any, Job
 	const char *doomed = nullptr;
 	bool goes_on = false;
 
-	if (!running_job_lock(running))
+	if (!running_job_lock(running, std::ranges::any_of(waits, &Wait::is_cancellable)))
 		return "lost";
-	step_watch_go_on(running->job);
+	step_watch_go_on(running->job, running->step);
 	for (const Wait &wait : waits)
 	{
 		JobStep other;
 		JobStep *opened = &wait == waits.items ? step : &other;
-		const bool is_open = open_wait(running->job, wait, opened);
+		const bool is_open = open_wait(running, wait, opened);
 		const bool is_pending = is_open && opened->outcome == nullptr && !opened->dooms_job();
 		const TimestampTz until = is_pending ? opened->deadline
 								  : is_open	 ? DT_NOEND
@@ -208,6 +219,7 @@ await(RunningJob *running, const LocalArray<Wait> &waits, bool wakes_on_any, Job
 		running_job_go_on(running);
 		return step->outcome;
 	}
+	step_watch_check_way(running->job, running->step);
 	if (doomed != nullptr)
 		verdict.awaited_step = doomed;
 	verdict.delay = doomed != nullptr || earliest == DT_NOEND ? endless_wait : Max(earliest - GetCurrentTimestamp(), 1);
@@ -218,12 +230,26 @@ await(RunningJob *running, const LocalArray<Wait> &waits, bool wakes_on_any, Job
 	return "waiting";
 }
 
+void
+mark_as_read(const JobStep &signal)
+{
+	JobStep step;
+
+	if (!lock_briefly(signal, &step) || !step.has_outcome(JobStep::unread))
+		return;
+	step.outcome = step.shown_outcome();
+	if (!step.is_reached())
+		step.created_at = GetCurrentTimestamp();
+	step_update(step);
+}
+
 /* A timeout is often computed from a date, which may have passed. */
 Wait
-wait_of(const char *step, NullableDatum timeout, NullableDatum sleep, NullableDatum round, bool waits)
+wait_of(const char *step, NullableDatum timeout, NullableDatum sleep, NullableDatum round, NullableDatum cancellable,
+		bool waits)
 {
 	Wait wait = {step_name_stored({step, json_option_count(round, "round", max_steps, 1)}),
-				 json_option_flag(sleep) ? StepKind::sleep : StepKind::signal, DT_NOEND};
+				 json_option_flag(sleep) ? StepKind::sleep : StepKind::signal, DT_NOEND, json_option_flag(cancellable)};
 
 	if (!timeout.isnull)
 		wait.deadline = GetCurrentTimestamp() + interval_in_range(DatumGetIntervalP(timeout.value), "timeout",
@@ -237,7 +263,7 @@ void
 add_other_waits(LocalArray<Wait> *waits, Jsonb *also)
 {
 	constexpr JsonField fields[] = {
-		{"step", TEXTOID}, {"timeout", INTERVALOID}, {"sleep", BOOLOID}, {"round", INT4OID}};
+		{"step", TEXTOID}, {"timeout", INTERVALOID}, {"sleep", BOOLOID}, {"round", INT4OID}, {"cancellable", BOOLOID}};
 
 	for (Jsonb *object : json_array_read(also, "also"))
 	{
@@ -245,8 +271,9 @@ add_other_waits(LocalArray<Wait> *waits, Jsonb *also)
 
 		json_object_read(object, "an element of also", fields, values);
 
-		const auto [step, timeout, sleep, round] = values;
-		const Wait wait = wait_of(name_to_cstring(json_field_name(step, "step")), timeout, sleep, round, true);
+		const auto [step, timeout, sleep, round, cancellable] = values;
+		const Wait wait =
+			wait_of(name_to_cstring(json_field_name(step, "step")), timeout, sleep, round, cancellable, true);
 
 		/* a job that runs has no needs to wait for */
 		if (strcmp(wait.step, needs_step) != 0)
@@ -275,7 +302,8 @@ queen_await_step(PG_FUNCTION_ARGS)
 	const bool waits = json_option_flag(options[opt_wait], true) && failure == 0;
 	const bool wakes_on_any = json_option_choice(options[opt_wake_on], "wake_on", {"any", "step"}) == 0;
 
-	all.append(wait_of(running.step, fcinfo->args[3], options[opt_sleep], options[opt_round], waits));
+	all.append(wait_of(running.step, fcinfo->args[3], options[opt_sleep], options[opt_round], options[opt_cancellable],
+					   waits));
 	add_other_waits(&all, json_field_jsonb(options[opt_also]));
 	running.step = failure > 0 ? step_name_stored({running.step, failure, true}) : all.items[0].step;
 
@@ -284,18 +312,26 @@ queen_await_step(PG_FUNCTION_ARGS)
 	/* a job that has only had an early signal is yet to be marked */
 	const bool lacks_mark = step.kind != StepKind::needs && (running.reader.row.flow & flow_has_steps) == 0;
 
+	if (strcmp(outcome, "lost") != 0)
+		for (const Wait &wait : all)
+			step_watch_reach(running.job, wait.step);
 	if (waits && strcmp(outcome, "lost") != 0 &&
 		(!is_written || lacks_mark || (all.count > 1 && step.kind != StepKind::needs)))
 		outcome = await(&running, all, wakes_on_any, &step);
 	else if (!waits && failure == 0 && strcmp(outcome, "lost") != 0)
 		step_watch_note_look(running.job, step_name_parse(running.step).base, strcmp(outcome, "absent") == 0);
-	if (outcome == step.outcome)
-		result = step.has_links() ? page_of_needs(step, options[opt_after]) : step.result;
 
-	const Datum row = make_row(fcinfo, {outcome, datum_cell(result, result == 0)});
+	const bool has_ended = outcome == step.outcome;
+
+	if (has_ended)
+		result = step.has_links() ? page_of_needs(step, options[opt_after]) : step.result;
+	if (has_ended && step.has_outcome(JobStep::unread))
+		mark_as_read(step);
+
+	const Datum row = make_row(fcinfo, {has_ended ? step.shown_outcome() : outcome, datum_cell(result, result == 0)});
 
 	receipt_reader_close(&running.reader);
-	step_watch_note_wait(running.step, waits && outcome != step.outcome);
+	step_watch_note_wait(running.step, waits && !has_ended);
 	return row;
 }
 

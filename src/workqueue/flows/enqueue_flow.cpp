@@ -266,14 +266,17 @@ queen_enqueue_flow(PG_FUNCTION_ARGS)
 Datum
 queen_enqueue_children(PG_FUNCTION_ARGS)
 {
-	constexpr JsonField option_fields[] = {{"on_failure", TEXTOID}};
-	NullableDatum on_failure;
+	constexpr JsonField option_fields[] = {{"on_failure", TEXTOID}, {"cancellable", BOOLOID}};
+	NullableDatum options[std::size(option_fields)];
 	RunningJob running;
 
 	running_job_open(&running, fcinfo, "queen.enqueue_children()");
-	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", option_fields, &on_failure, "option");
+	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", option_fields, options, "option");
+
+	const auto [on_failure, cancellable] = options;
+
 	InitMaterializedSRF(fcinfo, 0);
-	if (!running_job_lock(&running))
+	if (!running_job_lock(&running, json_option_flag(cancellable)))
 		raise_receipt_lost(running.message_id);
 
 	const JobLink link = {running.job,
@@ -281,15 +284,25 @@ queen_enqueue_children(PG_FUNCTION_ARGS)
 						  {},
 						  on_failure.isnull || on_failure_is_strict(json_field_name(on_failure, "on_failure"))};
 	const FlowPlan plan = flow_plan_read(fcinfo->args[3], running.reader.queue.name);
+	const bool is_cancelled = json_option_flag(cancellable) && running_job_is_cancelled(&running);
+
+	step_watch_go_on(running.job, running.step);
+
 	JobStep step = step_new(running.job, running.step, StepKind::children);
 
-	step_watch_go_on(running.job);
+	step.total = is_cancelled ? 0 : plan.jobs.count;
+	if (step.total == 0)
+		step.write(is_cancelled ? "cancelled" : "ended");
+
+	const bool is_new = step_insert_or_lock(&step);
+
+	if (is_new)
+		step_watch_check_way(running.job, running.step);
+	if (is_new && is_cancelled)
+		running_job_begin_compensation(&running);
 	running_job_go_on(&running);
 	receipt_reader_close(&running.reader);
-	step.total = plan.jobs.count;
-	if (step.total == 0)
-		step.write("ended");
-	if (step_insert_or_lock(&step))
+	if (is_new && !is_cancelled)
 		add_flow(fcinfo, plan, &link);
 	else
 		put_earlier_children(fcinfo, step);

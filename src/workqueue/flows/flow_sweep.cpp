@@ -5,6 +5,8 @@
  */
 #include "workqueue/flows/flow_sweep.h"
 
+#include <utility>
+
 #include "server/tables/expired_rows.h"
 #include "server/tables/rewrites.h"
 #include "workqueue/flows/job_finder.h"
@@ -23,6 +25,7 @@ struct FlowSweep
 	IndexScan by_need;
 	JobRef last; /* neighbors often belong to one job */
 	bool last_is_kept;
+	JobRef last_signalled;
 
 	bool
 	keeps(const JobRef &job)
@@ -86,7 +89,12 @@ steps_sweep_step(BlockNumber *next)
 
 		if (step.kind == StepKind::end)
 			return !index_scan_first(&sweep->by_need, {step.job.queue_id, &step.job.id});
-		return !sweep->keeps(step.job);
+		if (!step.has_outcome(JobStep::unread))
+			return !sweep->keeps(step.job);
+		/* the job's end has missed a signal that was sent meanwhile, or to a job without steps */
+		if (step.job != std::exchange(sweep->last_signalled, step.job) && job_has_ended(&sweep->finder, step.job))
+			job_news_append({NewsTopic::signals_unread, step.job});
+		return job_finder_queue(&sweep->finder, step.job.queue_id) == nullptr;
 	});
 }
 

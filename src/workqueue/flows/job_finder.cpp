@@ -94,23 +94,33 @@ job_is_unfinished(JobFinder *finder, const JobRef &job)
 }
 
 bool
+job_has_ended(JobFinder *finder, const JobRef &job)
+{
+	IndexScan scan;
+
+	if (job_is_unfinished(finder, job))
+		return false;
+	index_scan_open(&scan, Table::log_timers, {timer_col_message_id + 1}, AccessShareLock, finder->snapshot, false);
+
+	const bool is_delayed = index_scan_first(&scan, {&job.id});
+
+	index_scan_close(&scan);
+	return !is_delayed;
+}
+
+bool
 job_is_kept(JobFinder *finder, const JobRef &job)
 {
 	IndexScan scan;
 
 	if (job_finder_queue(finder, job.queue_id) == nullptr)
 		return false;
-	if (job_is_unfinished(finder, job))
+	if (!job_has_ended(finder, job))
 		return true;
 	finished_open_by_id(&scan, finder->snapshot);
 
-	bool found = finished_find(&scan, job.queue_id, job.id);
+	const bool found = finished_find(&scan, job.queue_id, job.id);
 
-	index_scan_close(&scan);
-	if (found)
-		return true;
-	index_scan_open(&scan, Table::log_timers, {timer_col_message_id + 1}, AccessShareLock, finder->snapshot, false);
-	found = index_scan_first(&scan, {&job.id});
 	index_scan_close(&scan);
 	return found;
 }

@@ -45,7 +45,10 @@ bool job_is_dead(JobFinder *finder, const JobRef &job);
 /* Queued or dead. */
 bool job_is_unfinished(JobFinder *finder, const JobRef &job);
 
-/* Unfinished, delayed or in the history. Lock those two tables before opening the finder. */
+/* Neither unfinished nor delayed. Lock the timers before opening the finder. */
+bool job_has_ended(JobFinder *finder, const JobRef &job);
+
+/* It has not ended, or is in the history. Lock that, too. */
 bool job_is_kept(JobFinder *finder, const JobRef &job);
 
 /* How a needed job has ended, or "dead", or null if it is queued. One that has left no trace is said to be `untraced`. */

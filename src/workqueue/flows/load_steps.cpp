@@ -3,12 +3,12 @@
  *
  * Raises. Locks: without waiting, the waits that it times out. Runs in backends, at any isolation level.
  */
-#include <algorithm>
-
+#include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/json_writer.h"
 #include "server/memory/row_context.h"
 #include "workqueue/flows/running_job.h"
+#include "workqueue/flows/step_way.h"
 #include "workqueue/steps/step_names.h"
 
 namespace queen
@@ -27,15 +27,51 @@ write_step_name(JsonWriter *out, const char *stored)
 }
 
 void
-write_loaded_step(JsonWriter *out, const JobStep &step)
+write_reference(JsonWriter *out, const char *key, const char *stored)
+{
+	if (stored == nullptr)
+		return;
+	out->open(key, '{');
+	write_step_name(out, stored);
+	out->close('}');
+}
+
+void
+write_way(JsonWriter *out, const LocalArray<const char *> &way)
+{
+	if (way.count == 0)
+		return;
+	out->open("then", '[');
+	for (const char *name : way)
+		write_reference(out, nullptr, name);
+	out->close(']');
+}
+
+void
+write_markers(JsonWriter *out, const LocalArray<JobStep> &steps)
+{
+	Jsonb *passed = nullptr;
+
+	for (const JobStep &step : steps)
+		if (step.kind == StepKind::marker && step.result != 0)
+			passed = jsonb_with(passed, step_name_parse(step.name).base,
+								JsonbToCString(nullptr, &DatumGetJsonbP(step.result)->root, 0));
+	if (passed != nullptr)
+		out->raw("passed", JsonbToCString(nullptr, &passed->root, 0));
+}
+
+void
+write_loaded_step(JsonWriter *out, const LocalArray<JobStep> &steps, const JobStep &step)
 {
 	const bool is_pending = step.outcome == nullptr || step.dooms_job();
 
 	out->open(nullptr, '{');
 	write_step_name(out, step.name);
 	out->string("kind", step_kind_name(step.kind));
-	out->string("outcome", is_pending ? "pending" : step.outcome);
-	if (step.has_links())
+	out->string("outcome", is_pending ? "pending" : step.shown_outcome());
+	write_way(out, way_after(steps, &step));
+	/* only queen.await_step notes that a signal was read */
+	if (step.has_links() || step.has_outcome(JobStep::unread))
 		out->flag("large", !is_pending);
 	else if (step.result != 0 && (Size) out->text.len + toast_raw_datum_size(step.result) > max_step_result)
 		out->flag("large", true);
@@ -52,17 +88,15 @@ write_steps(JsonWriter *out, const JobRef &job)
 
 	for (JobStep &step : steps)
 		step_time_out_if_due(&step);
-	std::ranges::sort(steps, {}, [](const JobStep &it) { return std::pair(it.ended_at(), it.created_at); });
+	steps_sort(&steps);
 	out->open("steps", '[');
 	for (const JobStep &step : steps)
-		with_row_context(per_step, [&] { write_loaded_step(out, step); });
+		if (step.kind != StepKind::marker)
+			with_row_context(per_step, [&] { write_loaded_step(out, steps, step); });
 	out->close(']');
-	if (const char *wait = wait_that_woke(steps))
-	{
-		out->open("woken_by", '{');
-		write_step_name(out, wait);
-		out->close('}');
-	}
+	write_reference(out, "woken_by", wait_that_woke(steps));
+	write_reference(out, "last", way_end(steps));
+	write_markers(out, steps);
 	MemoryContextDelete(per_step);
 }
 

@@ -9,6 +9,7 @@
 
 #include "core/uuid7.h"
 #include "message/dead_letters.h"
+#include "message/erase_lock.h"
 #include "message/headers.h"
 #include "server/calls/uuids.h"
 #include "server/processes/agenda.h"
@@ -16,6 +17,8 @@
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/cleaner.h"
 #include "workqueue/end/waiting_jobs.h"
+#include "workqueue/flows/unread_signals.h"
+#include "workqueue/put/moves.h"
 #include "workqueue/results/result_writes.h"
 
 namespace queen
@@ -56,11 +59,11 @@ count_end(NewsBatch *batch, JobStep *step, const JobLink &link)
 	step->ended++;
 	if (fate_is(link.need_end, "completed"))
 		step->completed++;
-	else if (link.is_strict && step->outcome == nullptr && step->failure == nullptr)
+	else if (link.is_strict && step->failure == nullptr)
 		step->failure =
 			psprintf("a job that it needs %s %s: %s", fate_is(link.need_end, "expired") ? "has" : "was", link.need_end,
 					 link_need_in_words(link, job_finder_queue_name(&batch->finder, link.need.queue_id)));
-	if (step->ended >= step->total && step->outcome == nullptr)
+	if (step->ended >= step->total)
 		step->write("ended");
 }
 
@@ -88,16 +91,16 @@ is_still_needed(NewsBatch *batch, const JobRef &need)
 bool
 update_link(NewsBatch *batch, JobLink link, const char *fate)
 {
-	const bool holds_up = link.is_strict && fate_is(fate, "dead");
+	StepTally *tally = tally_of(batch, link);
+	/* the job may have read the states, and each replay must get the same */
+	const bool is_late = tally->lock == StepLock::locked && tally->step.outcome != nullptr;
+	const bool holds_up = !is_late && link.is_strict && fate_is(fate, "dead");
 
+	link.need_end = is_late ? link.state() : holds_up ? nullptr : fate;
 	link.dead_since = holds_up ? GetCurrentTimestamp() : DT_NOEND;
-	link.need_end = holds_up ? nullptr : fate;
-
-	StepTally *tally = link.need_end != nullptr ? tally_of(batch, link) : nullptr;
-
-	if ((tally != nullptr && tally->lock == StepLock::busy) || !link_update_unless_locked(&batch->links, link))
+	if (tally->lock == StepLock::busy || !link_update_unless_locked(&batch->links, link))
 		return false;
-	if (tally != nullptr && tally->lock == StepLock::locked)
+	if (tally->lock == StepLock::locked && link.need_end != nullptr && !is_late)
 	{
 		count_end(batch, &tally->step, link);
 		tally->is_changed = true;
@@ -157,11 +160,60 @@ cancel_need(NewsBatch *batch, const JobNews &news, const JobLink &link)
 	if (MessageRow row; !is_gone && job_is_queued(finder, link.need))
 	{
 		message_row_read(finder->messages.slot, &row);
-		handler_note_cancellation(row.tag.worker);
+		if ((row.flow & flow_compensates) == 0)
+			handler_note_cancellation(row.tag.worker);
 	}
 	if (!is_gone)
 		job_news_append({NewsTopic::job_cancelling, link.need});
 	batch->work += work_of_job;
+	return true;
+}
+
+/* Its dedup_key stays free. */
+void
+revive_to_compensate(const QueueRow *queue, const core::Uuid &id, const JobFinder *finder)
+{
+	TupleTableSlot *letter = finder->letters.slot;
+	const Name name = name_from_cstring(queue->name);
+	PutTarget target;
+
+	put_open(&target, &queue->tenant, name, false);
+	/* an erasure passes the messages before the dead letters, so it would miss the job */
+	lock_wait(erase_lock_tag(&queue->tenant, name), ShareLock);
+	slot_getallattrs(letter);
+
+	const bool raw = letter->tts_isnull[dead_col_message];
+	WorkMessage job = {id,
+					   DatumGetInt16(letter->tts_values[dead_col_priority]),
+					   option_off,
+					   raw,
+					   letter->tts_values[raw ? dead_col_payload : dead_col_message],
+					   letter->tts_isnull[dead_col_headers] ? nullptr
+															: DatumGetJsonbP(letter->tts_values[dead_col_headers])};
+	Relation letters = open_table(Table::dead_letters, RowExclusiveLock);
+
+	job.flow = (int16) (dead_flow(letter) | flow_cancelled);
+	if (target.queue.queue_id == queue->queue_id &&
+		delete_row_unless_changed(letters, &letter->tts_tid, finder->snapshot))
+		job_move_from_dead(&target, job, true);
+	table_close(letters, NoLock);
+	put_close(&target);
+}
+
+/* Return false if fn has met a lock. Most other errors would only come again. */
+template <typename Fn>
+bool
+try_once(NewsBatch *batch, const JobNews &news, const char *what, const char *hint, Fn fn)
+{
+	const ErrorData *error = try_without_waiting(fn, 1);
+
+	batch->work += error != nullptr ? 20 * work_of_job : work_of_job;
+	if (error != nullptr && error_is_passing(error))
+		return false;
+	if (error != nullptr)
+		ereport(WARNING,
+				(errcode(error->sqlerrcode),
+				 errmsg("could not %s job %s: %s", what, uuid_text(news.job.id), error->message), errhint("%s", hint)));
 	return true;
 }
 
@@ -189,6 +241,9 @@ finish_cancellation(NewsBatch *batch, const JobNews &news)
 	}
 	else if (!job_is_dead(finder, news.job) || slot_attisnull(finder->letters.slot, dead_col_flow + 1))
 		return true;
+	else if (job_note_spares(queue->log_id, news.job.id, dead_flow(finder->letters.slot)))
+		return try_once(batch, news, "revive cancelled", "Retry or cancel it again, so that it cleans up.",
+						[&] { revive_to_compensate(queue, news.job.id, finder); });
 	batch->work += work_of_job;
 	return try_to_change(batch, news, [&] { return noted_job_end(queue, news.job.id, JobNote::cancelled); });
 }
@@ -235,7 +290,17 @@ void
 cancel_needs(NewsBatch *batch, const JobNews &news)
 {
 	const Name step = name_from_cstring(news.from_step != nullptr ? news.from_step : "");
-	const auto cancel = [&](const JobLink &link) { return link.need_end != nullptr || cancel_need(batch, news, link); };
+	const bool compensates = job_is_unfinished(&batch->finder, news.job);
+	/* it may have added children since, to do that */
+	const auto is_spared = [&](const JobLink &link) {
+		JobStep of_link;
+
+		return compensates && step_find(&batch->finder.steps, link.job, link.step, &of_link) &&
+			   !of_link.has_outcome("cancelled");
+	};
+	const auto cancel = [&](const JobLink &link) {
+		return link.need_end != nullptr || is_spared(link) || cancel_need(batch, news, link);
+	};
 	IndexScan scan;
 
 	links_open_by_job(&scan, RowExclusiveLock, batch->finder.snapshot);
@@ -258,21 +323,6 @@ review_queue(NewsBatch *batch, JobNews news)
 		if (batch->is_full())
 			return job_news_append(news);
 	}
-}
-
-/* The header is whatever the job's producer wrote, so most errors would only come again. */
-void
-end_results(NewsBatch *batch, const JobNews &news)
-{
-	const ErrorData *error = try_without_waiting([&] { results_end(news); }, 1);
-
-	batch->work += error != nullptr ? 20 * work_of_job : work_of_job;
-	if (error != nullptr && error_is_passing(error))
-		put_off(news);
-	else if (error != nullptr)
-		ereport(WARNING, (errcode(error->sqlerrcode),
-						  errmsg("could not end the results of job %s: %s", uuid_text(news.job.id), error->message),
-						  errhint("Check its header %s.", results_header)));
 }
 
 } // namespace
@@ -305,7 +355,17 @@ news_batch_apply(NewsBatch *batch, const JobNews &news)
 			return review_queue(batch, news);
 		case NewsTopic::results_failed:
 		case NewsTopic::results_cancelled:
-			return end_results(batch, news);
+			if (!try_once(batch, news, "end the results of", psprintf("Check its header %s.", results_header),
+						  [&] { results_end(news); }))
+				put_off(news);
+			return;
+		case NewsTopic::signals_unread:
+			if (const QueueRow *queue = job_finder_queue(&batch->finder, news.job.queue_id);
+				queue != nullptr &&
+				!try_once(batch, news, "report the unread signals of", "The next cleanup tries again.",
+						  [&] { unread_signals_report(queue, news.job.id); }))
+				put_off(news);
+			return;
 		case NewsTopic::step_changed:
 			/* not yet, because a tally may have its step */
 			batch->resumptions.append(news);

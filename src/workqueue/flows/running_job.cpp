@@ -5,15 +5,16 @@
  */
 #include "workqueue/flows/running_job.h"
 
-#include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/transactions/timed_wait.h"
+#include "workqueue/end/compensation.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/verdicts.h"
-#include "workqueue/steps/step_names.h"
+#include "workqueue/flows/step_watch.h"
 #include "workqueue/rows/progress.h"
+#include "workqueue/steps/news.h"
 
 namespace queen
 {
@@ -28,18 +29,16 @@ found(RunningJob *running)
 	return true;
 }
 
-/* The number of attempts goes on, since the history and rollbacks are kept by it. Returns whether the row has changed. */
-bool
-excuse_earlier_attempts(MessageRow *row)
+/* The reader goes on with the new version. */
+void
+replace_row(RunningJob *running, MessageRow *row)
 {
-	Jsonb *headers = message_row_headers(row);
+	ReceiptReader *reader = &running->reader;
 
-	if (row->attempts - 1 <= job_header_count(headers, retries_header))
-		return false;
-	row->values[message_col_headers] =
-		JsonbPGetDatum(jsonb_with(headers, retries_header, psprintf("%d", row->attempts - 1)));
-	row->nulls[message_col_headers] = false;
-	return true;
+	row->flow |= flow_has_steps;
+	message_update(&reader->messages, &reader->row, row, reader->queue.queue_id, false);
+	if (!receipt_lock(reader, running->message_id, running->receipt))
+		raise_receipt_lost(running->message_id);
 }
 
 } // namespace
@@ -64,7 +63,7 @@ running_job_find(RunningJob *running)
 }
 
 bool
-running_job_lock(RunningJob *running)
+running_job_lock(RunningJob *running, bool compensates)
 {
 	bool is_locked = false;
 
@@ -76,7 +75,55 @@ running_job_lock(RunningJob *running)
 				 errmsg("job %s is locked, probably by its handler's own transaction", uuid_text(running->message_id)),
 				 errdetail("It could not be locked within queen.flush_timeout."),
 				 errhint("Make this call in that transaction, or after it has ended.")));
+	if (is_locked && compensates && (running->reader.row.flow & flow_compensates) == 0)
+	{
+		MessageRow row = running->reader.row;
+
+		/* the library of 1.4 would end the job without that */
+		if (tables_await_update())
+			ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+							errmsg("the option \"cancellable\" needs version 2.0 of the extension"),
+							errhint("Run ALTER EXTENSION queen UPDATE.")));
+		row.flow |= flow_compensates;
+		replace_row(running, &row);
+		step_watch_note_compensates();
+	}
 	return is_locked && !delivery_end_if_cancelled(&running->reader) && found(running);
+}
+
+bool
+running_job_is_cancelled(const RunningJob *running)
+{
+	const ReceiptReader *reader = &running->reader;
+
+	return (reader->row.flow & flow_cancelled) != 0 ||
+		   job_note_claim(&reader->messages, reader->scan.slot) == JobClaim::compensation;
+}
+
+void
+running_job_begin_compensation(RunningJob *running)
+{
+	MessageRow row = running->reader.row;
+
+	job_news_append({NewsTopic::job_cancelled, running->job});
+	if ((row.flow & flow_is_compensating) != 0)
+		return;
+	row.flow |= flow_is_compensating;
+	compensation_mark(&row, row.attempts - 1);
+	replace_row(running, &row);
+}
+
+bool
+running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew)
+{
+	MessageRow row = running->reader.row;
+
+	if (max_attempts == 0)
+		return false;
+	is_anew |= job_header_count(message_row_headers(&row), step_attempts_header) == 0;
+	if (job_restart_attempts(&row, is_anew ? row.attempts - 1 : 0, max_attempts))
+		replace_row(running, &row);
+	return job_is_exhausted(&running->reader.queue, &running->reader.row, running->reader.row.attempts);
 }
 
 void
@@ -90,10 +137,19 @@ running_job_go_on(RunningJob *running, bool resets_attempts)
 
 	const bool was_interrupted = interruptions_forget(&row);
 
-	if ((resets_attempts && excuse_earlier_attempts(&row)) || was_interrupted || row.flow != reader->row.flow)
+	if ((resets_attempts && job_restart_attempts(&row, row.attempts - 1)) || was_interrupted ||
+		row.flow != reader->row.flow)
 		return message_update(&reader->messages, &reader->row, &row, reader->queue.queue_id, false);
 	/* scans pass the locked row if its lease ends before our commit; message_leave would wake a consumer for each step */
 	scan_mark_note_inserted(&mark, message_key(&row), 0, 0);
+}
+
+void
+step_check_name(const char *step)
+{
+	if (strcmp(step, needs_step) == 0)
+		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("step name \"%s\" is reserved", needs_step),
+						errhint("That step holds the results of the jobs that a job needs. Choose another name.")));
 }
 
 bool
@@ -106,9 +162,7 @@ step_insert_or_lock(JobStep *step)
 			inserted = step_insert(*step = wanted);
 	};
 
-	if (strcmp(wanted.name, needs_step) == 0)
-		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("step name \"%s\" is reserved", needs_step),
-						errhint("That step holds the results of the jobs that a job needs. Choose another name.")));
+	step_check_name(wanted.name);
 	if (!within_flush_timeout(claim))
 		ereport(ERROR, (errcode(errcode_flush_timeout),
 						errmsg("could not lock step \"%s\" of job %s within queen.flush_timeout",

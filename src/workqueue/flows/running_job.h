@@ -22,12 +22,25 @@ struct RunningJob
 /* Check the call and those arguments, and open the reader, which the caller closes. */
 void running_job_open(RunningJob *running, FunctionCallInfo fcinfo, const char *function, bool has_step = true);
 
-/* Returns false if the receipt is not valid. The second also ends a job that was cancelled. */
+/* Returns false if the receipt is not valid. The second also ends a job that was cancelled, unless it asks to compensate. */
 bool running_job_find(RunningJob *running);
-bool running_job_lock(RunningJob *running);
+bool running_job_lock(RunningJob *running, bool compensates = false);
+
+/* Must a cancellable step or wait of the job meet its cancellation? If so, the locked job then begins to compensate. */
+bool running_job_is_cancelled(const RunningJob *running);
+void running_job_begin_compensation(RunningJob *running);
+
+/*
+ * Give the locked job the attempts of its step, unless that is 0. They count from this attempt, unless the job has such a
+ * limit already and not is_anew. Returns whether this attempt is the last.
+ */
+bool running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew = false);
 
 /* The locked job's delivery goes on, and it has steps now. With resets_attempts, this attempt counts as its first. */
 void running_job_go_on(RunningJob *running, bool resets_attempts = false);
+
+/* 42809 for a reserved name. */
+void step_check_name(const char *step);
 
 /* Insert a step and return true, or lock the one of that name, which must be of the same kind. 42809, QN002. */
 bool step_insert_or_lock(JobStep *step);

@@ -5,11 +5,33 @@
  */
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
+#include "workqueue/end/ending.h"
 #include "workqueue/flows/running_job.h"
 #include "workqueue/flows/step_watch.h"
 
 namespace queen
 {
+
+namespace
+{
+
+const char *
+next_step_of(Jsonb *next)
+{
+	constexpr JsonField fields[] = {{"step", TEXTOID}, {"round", INT4OID}};
+	NullableDatum values[std::size(fields)];
+
+	if (next == nullptr)
+		return off_the_way;
+	json_object_read(next, "next", fields, values);
+
+	const auto [step, round] = values;
+
+	return step_name_stored(
+		{name_to_cstring(json_field_name(step, "step")), json_option_count(round, "round", max_steps, 1)});
+}
+
+} // namespace
 
 QUEEN_FUNCTION(queen_save_step)
 QUEEN_FUNCTION(queen_step_key)
@@ -18,7 +40,8 @@ QUEEN_FUNCTION(queen_step_key)
 Datum
 queen_save_step(PG_FUNCTION_ARGS)
 {
-	constexpr JsonField fields[] = {{"reset_attempts", BOOLOID}, {"failure", INT4OID}};
+	constexpr JsonField fields[] = {
+		{"reset_attempts", BOOLOID}, {"failure", INT4OID}, {"next", JSONBOID}, {"aside", BOOLOID}};
 	const Datum result = PG_ARGISNULL(3) ? 0 : PG_GETARG_DATUM(3);
 	NullableDatum options[std::size(fields)];
 	RunningJob running;
@@ -27,23 +50,34 @@ queen_save_step(PG_FUNCTION_ARGS)
 	running_job_open(&running, fcinfo, "queen.save_step()");
 	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", fields, options, "option");
 
-	const auto [reset_attempts, failure] = options;
+	const auto [reset_attempts, failure, next, aside] = options;
 	const StepName name = {running.step, json_option_count(failure, "failure", max_steps, 1), !failure.isnull};
+	const char *next_step = next_step_of(json_field_jsonb(next));
 
 	step_check_result(result);
 	if (running_job_lock(&running))
 	{
+		/* a step that has used up its own attempts must leave some to what follows */
+		const bool resets =
+			!name.is_failure || job_header_count(message_row_headers(&running.reader.row), step_attempts_header) != 0;
+
+		step_watch_go_on(running.job, running.step);
+		if (!name.is_failure && (running.reader.row.flow & flow_has_steps) != 0)
+			step_watch_replay(running.job, running.step);
+
 		JobStep step =
 			step_new(running.job, step_name_stored(name), name.is_failure ? StepKind::failure : StepKind::saved);
 
-		step_watch_go_on(running.job);
-		if (!name.is_failure && (running.reader.row.flow & flow_has_steps) != 0)
-			step_watch_replay(running.job, running.step);
 		step.write(name.is_failure ? "failed" : "saved", result);
+		if (!tables_await_update())
+			step.next = json_option_flag(aside) ? off_the_way : name.is_failure ? next_step : nullptr;
 		saved = step_insert_or_lock(&step);
-		running_job_go_on(&running, saved && json_option_flag(reset_attempts, !name.is_failure));
+		running_job_go_on(&running, saved && json_option_flag(reset_attempts, resets));
 		if (saved && !name.is_failure)
+		{
+			step_watch_check_way(running.job, running.step);
 			step_watch_note_saved(running.job, running.step);
+		}
 	}
 	receipt_reader_close(&running.reader);
 	PG_RETURN_BOOL(saved);

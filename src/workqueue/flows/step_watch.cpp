@@ -10,7 +10,10 @@
 
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
+#include "server/calls/uuids.h"
+#include "workqueue/end/ending.h"
 #include "workqueue/flows/running_job.h"
+#include "workqueue/flows/step_way.h"
 
 namespace queen
 {
@@ -19,6 +22,18 @@ namespace
 {
 
 constinit StepWatch *current_watch = nullptr;
+
+/* What code branches on, beside the SQLSTATE and the message. */
+constexpr struct
+{
+	const char *key;
+	char *ErrorData::*member;
+	int field;
+} error_names[] = {{"constraint", &ErrorData::constraint_name, PG_DIAG_CONSTRAINT_NAME},
+				   {"schema", &ErrorData::schema_name, PG_DIAG_SCHEMA_NAME},
+				   {"table", &ErrorData::table_name, PG_DIAG_TABLE_NAME},
+				   {"column", &ErrorData::column_name, PG_DIAG_COLUMN_NAME},
+				   {"datatype", &ErrorData::datatype_name, PG_DIAG_DATATYPE_NAME}};
 
 /* PL/pgSQL discards an error before it rolls back, so it is copied while it is raised. */
 void
@@ -63,7 +78,7 @@ append_for_call(StepWatch *watch, LocalArray<T> *array, const T &item)
 }
 
 void
-insert_failure(StepWatch::Write *write)
+insert_failure(StepWatch::Write *write, const char *next)
 {
 	const ErrorData *error = write->error;
 	JobStep step = step_new(write->job, step_name_stored(write->name), StepKind::failure);
@@ -75,6 +90,10 @@ insert_failure(StepWatch::Write *write)
 									 {"hint", error->hint}})
 		if (value != nullptr)
 			result = jsonb_with_string(result, key, name_from_cstring(value));
+	for (const auto &name : error_names)
+		if (error->*name.member != nullptr)
+			result = jsonb_with_string(result, name.key, name_from_cstring(error->*name.member));
+	step.next = tables_await_update() ? nullptr : next;
 	step.write("failed", JsonbPGetDatum(result));
 	step_check_result(step.result);
 	(void) step_insert_or_lock(&step);
@@ -90,6 +109,80 @@ saved_text(Jsonb *failure, const char *key)
 														: nullptr;
 }
 
+int
+add_saved_names(Jsonb *failure)
+{
+	for (const auto &name : error_names)
+		if (const char *value = saved_text(failure, name.key))
+			(void) err_generic_string(name.field, value);
+	return 0;
+}
+
+int64
+hash_of_step(const JobRef &job, const char *step)
+{
+	return (int64) hash_bytes_extended((const unsigned char *) step, (int) strlen(step),
+									   hash_bytes_extended(job.id.bytes, UUID_LEN, 0));
+}
+
+bool
+is_limited(const StepWatch *watch, const JobRef &job, const char *step)
+{
+	return watch->limited.step != nullptr && watch->limited.job == job && strcmp(watch->limited.step, step) == 0;
+}
+
+void
+raise_if_decided(StepWatch *watch)
+{
+	for (const StepWatch::Write &write : watch->writes)
+		if (watch->retried == nullptr && write.max_attempts != 0 && write.error != nullptr &&
+			!TransactionIdIsCurrentTransactionId(write.xid))
+			watch->retried = &(*(StepWatch::Write *) MemoryContextAlloc(watch->context, sizeof(write)) = write);
+	if (watch->strayed != nullptr)
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("%s", watch->strayed),
+						errhint("Branch only on what a saved error keeps, and guard new or removed steps with "
+								"queen.had_passed(). Then retry the job.")));
+	if (watch->retried != nullptr)
+		ReThrowError(watch->retried->error);
+}
+
+/* A null step stands for the job's end. */
+void
+check_way(StepWatch *watch, const JobRef &job, const char *step)
+{
+	StepWatch::Replay *replay = watch->replays.find(job.id);
+
+	for (; replay != nullptr && replay->reached < replay->owed.count; replay->reached++)
+		if (const StepWatch::Owed &owed = replay->owed.items[replay->reached];
+			watch->reached.find(hash_of_step(job, owed.step)) == nullptr)
+		{
+			watch->strayed = MemoryContextStrdup(
+				watch->context,
+				psprintf("after the failure of step \"%s\", an earlier run went on to \"%s\", but this one to %s",
+						 owed.failed, step_name_shown(owed.step),
+						 step != nullptr ? psprintf("\"%s\"", step_name_shown(step)) : "its end"));
+			watch->has_refused = true;
+			raise_if_decided(watch);
+		}
+}
+
+void
+owe_way_after(StepWatch *watch, const JobRef &job, const JobStep &failure, const char *failed)
+{
+	StepWatch::Replay *replay = watch->replays.find(job.id);
+
+	if (replay == nullptr)
+		return;
+
+	const JobStep *known = std::ranges::lower_bound(replay->steps, failure.ended_at(), {}, &JobStep::ended_at);
+
+	while (known != replay->steps.end() && strcmp(known->name, failure.name) != 0)
+		known++;
+	if (known != replay->steps.end())
+		for (const char *step : way_after(replay->steps, known))
+			append_for_call(watch, &replay->owed, {step, failed});
+}
+
 bool
 has_written_since_wait(const StepWatch *watch)
 {
@@ -101,6 +194,27 @@ has_written_since_wait(const StepWatch *watch)
 }
 
 } // namespace
+
+const char *
+step_watch_add_job(StepWatch *watch, const JobRef &job, int32 attempts, Jsonb *headers)
+{
+	MemoryContext caller = MemoryContextSwitchTo(watch->context);
+
+	if (watch->replays.table == nullptr)
+	{
+		watch->replays.create("queen replays");
+		watch->reached.create("queen steps reached");
+	}
+
+	StepWatch::Replay *replay = watch->replays.enter(job.id);
+
+	replay->steps = steps_of_job(job);
+	replay->step_limit = job_header_count(headers, step_attempts_header);
+	replay->step_attempt = attempts - job_header_count(headers, retries_header);
+	steps_sort(&replay->steps);
+	MemoryContextSwitchTo(caller);
+	return wait_that_woke(replay->steps);
+}
 
 void
 step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg)
@@ -125,15 +239,46 @@ step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg)
 void
 step_watch_check_wait(StepWatch *watch)
 {
-	watch->has_refused = has_written_since_wait(watch);
-	if (watch->has_refused)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_TRANSACTION_STATE),
-				 errmsg("the handler of queue \"%s\" has modified data after its job began to wait for \"%s\"",
-						watch->queue, step_name_shown(watch->awaited)),
-				 errdetail("The call was rolled back."),
-				 errhint("RETURN if the outcome of queen.await_step() is \"waiting\" or \"lost\". If the write is "
-						 "meant, make it before the wait, in a step.")));
+	if (watch->has_refused || !has_written_since_wait(watch))
+		return;
+	watch->has_refused = true;
+	ereport(ERROR, (errcode(ERRCODE_INVALID_TRANSACTION_STATE),
+					errmsg("the handler of queue \"%s\" has modified data after its job began to wait for \"%s\"",
+						   watch->queue, step_name_shown(watch->awaited)),
+					errdetail("The call was rolled back."),
+					errhint("RETURN if the outcome of queen.await_step() is \"waiting\" or \"lost\". If the write is "
+							"meant, make it before the wait, in a step.")));
+}
+
+void
+step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt)
+{
+	const StepWatch::Replay *replay = watch->replays.find(uuid_from_datum(UUIDPGetDatum(id)));
+	RunningJob running = {id, receipt};
+
+	raise_if_decided(watch);
+	if (replay == nullptr || replay->reached == replay->owed.count)
+		return;
+	receipt_reader_open(&running.reader);
+	/* it may be waiting, or have a verdict of its own */
+	if (running_job_find(&running))
+		check_way(watch, running.job, nullptr);
+	receipt_reader_close(&running.reader);
+}
+
+void
+step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt)
+{
+	const int32 limit = watch->retried != nullptr ? watch->retried->max_attempts : watch->limited.limits.max_attempts;
+	const StepWatch::Replay *replay = watch->replays.find(uuid_from_datum(UUIDPGetDatum(id)));
+	RunningJob running = {id, receipt};
+
+	if (!watch->compensates && limit == 0)
+		return;
+	receipt_reader_open(&running.reader);
+	if (running_job_lock(&running, watch->compensates))
+		(void) running_job_limit_attempts(&running, limit, replay == nullptr || replay->step_limit != limit);
+	receipt_reader_close(&running.reader);
 }
 
 bool
@@ -161,7 +306,83 @@ step_watch_is_of_queue(Name queue)
 }
 
 void
-step_watch_go_on(const JobRef &job)
+step_watch_reach(const JobRef &job, const char *step)
+{
+	StepWatch *watch = current_watch;
+
+	if (watch == nullptr)
+		return;
+	if (watch->reached.table != nullptr)
+		(void) watch->reached.enter(hash_of_step(job, step));
+	if (watch->limited.step == nullptr || is_limited(watch, job, step))
+		return;
+	if (watch->limited.limits.time != 0)
+		(void) watch->limit_time(0);
+	watch->limited = {};
+}
+
+void
+step_watch_check_way(const JobRef &job, const char *step)
+{
+	if (current_watch != nullptr)
+		check_way(current_watch, job, step);
+}
+
+bool
+step_watch_is_replaying(const JobRef &job)
+{
+	const StepWatch::Replay *replay = current_watch != nullptr ? current_watch->replays.find(job.id) : nullptr;
+	const char *last = replay != nullptr ? way_end(replay->steps) : nullptr;
+
+	return last != nullptr && current_watch->reached.find(hash_of_step(job, last)) == nullptr;
+}
+
+bool
+step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, bool *is_last)
+{
+	StepWatch *watch = current_watch;
+
+	if (watch == nullptr && limits.time != 0)
+		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+						errmsg("the option \"time_limit\" works only in a SQL handler"),
+						errhint("A worker must stop its own steps.")));
+	if (watch == nullptr || (limits.max_attempts == 0 && limits.time == 0))
+		return watch != nullptr;
+
+	const StepWatch::Replay *replay = watch->replays.find(job.id);
+	/* not by the row, since the earlier steps of this call have reset that, and are rolled back with each attempt */
+	const int32 attempt = replay != nullptr && replay->step_limit == limits.max_attempts ? replay->step_attempt : 1;
+
+	*is_last = limits.max_attempts != 0 && attempt >= limits.max_attempts;
+	watch->limited = {job, MemoryContextStrdup(watch->context, step), limits, *is_last, watch->limit_time(limits.time)};
+	return true;
+}
+
+void
+step_watch_note_compensates()
+{
+	if (current_watch == nullptr)
+		return;
+	/* whoever cancels the job cannot see that yet, and would have the call stopped */
+	current_watch->ignore_cancellations();
+	current_watch->compensates = true;
+}
+
+int32
+step_watch_next_failure(const JobRef &job, const char *step)
+{
+	return current_watch != nullptr ? next_failure_of(current_watch, job, step).round : 1;
+}
+
+void
+step_watch_note_failure(const JobRef &job, const char *step)
+{
+	if (StepWatch *watch = current_watch)
+		append_for_call(watch, &watch->failures, {job, MemoryContextStrdup(watch->context, step)});
+}
+
+void
+step_watch_go_on(const JobRef &job, const char *step)
 {
 	StepWatch *watch = current_watch;
 	const ErrorData *last_error = nullptr;
@@ -169,6 +390,8 @@ step_watch_go_on(const JobRef &job)
 
 	if (watch == nullptr)
 		return;
+	raise_if_decided(watch);
+	step_watch_reach(job, step);
 	for (StepWatch::Write write : watch->writes)
 	{
 		const bool is_undone = write.job == job && !TransactionIdIsCurrentTransactionId(write.xid);
@@ -182,7 +405,7 @@ step_watch_go_on(const JobRef &job)
 			append_for_call(watch, &watch->failures, {job, write.name.base});
 		}
 		if (is_undone)
-			insert_failure(&write);
+			insert_failure(&write, step);
 		watch->writes.items[kept++] = write;
 	}
 	watch->writes.count = kept;
@@ -208,18 +431,26 @@ step_watch_replay(const JobRef &job, const char *step)
 	const char *state = strlen(given) == 5 ? given : "P0001";
 	const char *detail = saved_text(failure, "detail");
 	const char *hint = saved_text(failure, "hint");
+	const char *failed = MemoryContextStrdup(watch->context, step);
 
-	append_for_call(watch, &watch->failures, {job, MemoryContextStrdup(watch->context, step), message});
+	append_for_call(watch, &watch->failures, {job, failed, message});
+	owe_way_after(watch, job, saved, failed);
 	ereport(ERROR, (errcode(MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4])), errmsg("%s", message),
-					detail != nullptr ? errdetail("%s", detail) : 0, hint != nullptr ? errhint("%s", hint) : 0));
+					detail != nullptr ? errdetail("%s", detail) : 0, hint != nullptr ? errhint("%s", hint) : 0,
+					add_saved_names(failure)));
 }
 
 void
 step_watch_note_saved(const JobRef &job, const char *step)
 {
 	if (StepWatch *watch = current_watch; watch != nullptr && GetCurrentTransactionNestLevel() > watch->nest_level)
-		append_for_call(watch, &watch->writes,
-						{job, {MemoryContextStrdup(watch->context, step)}, GetCurrentTransactionId()});
+		append_for_call(
+			watch, &watch->writes,
+			{job,
+			 {MemoryContextStrdup(watch->context, step)},
+			 GetCurrentTransactionId(),
+			 nullptr,
+			 is_limited(watch, job, step) && !watch->limited.is_last ? watch->limited.limits.max_attempts : 0});
 }
 
 void

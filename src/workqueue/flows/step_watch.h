@@ -11,6 +11,13 @@
 namespace queen
 {
 
+/* Members that are 0 set none. */
+struct StepLimits
+{
+	int32 max_attempts;
+	int64 time;
+};
+
 /* The state of one call of a handler. */
 struct StepWatch
 {
@@ -20,7 +27,8 @@ struct StepWatch
 		JobRef job;
 		StepName name;
 		TransactionId xid;
-		ErrorData *error; /* the last that was raised before the rollback */
+		ErrorData *error;	/* the last that was raised before the rollback */
+		int32 max_attempts; /* of a step that has some left, so that the function must not catch its error */
 	};
 
 	/* A failure that this call has met. */
@@ -31,13 +39,54 @@ struct StepWatch
 		const char *replayed; /* its message, if an earlier call has saved it */
 	};
 
+	/* A step that earlier runs went on to. */
+	struct Owed
+	{
+		const char *step;
+		const char *failed;
+	};
+
+	/* A job that had steps before the call. */
+	struct Replay
+	{
+		core::Uuid id;
+		LocalArray<JobStep> steps;
+		LocalArray<Owed> owed;
+		int reached; /* of those */
+		int32 step_limit;
+		int32 step_attempt;
+	};
+
+	struct Reached
+	{
+		int64 hash;
+	};
+
+	/* The step that the function has begun with limits, until it goes on. */
+	struct Limited
+	{
+		JobRef job;
+		const char *step;
+		StepLimits limits;
+		bool is_last;
+		bool times_out_first;
+	};
+
 	MemoryContext context;
 	const char *queue;
-	uint64 (*count_pushes)(); /* which write only at the commit */
+	uint64 (*count_pushes)();		/* which write only at the commit */
+	bool (*limit_time)(int64 time); /* 0 lifts it; returns whether it ends before the call's own limit */
+	void (*ignore_cancellations)();
 	TimestampTz began_at;
 	int nest_level;
 	LocalArray<Write> writes;
 	LocalArray<Failure> failures;
+	LocalHash<Replay, core::Uuid> replays;
+	LocalHash<Reached> reached; /* hashes of the jobs and names that the function has come to */
+	Limited limited;
+	bool compensates;	  /* a job has asked for that in this call */
+	const Write *retried; /* this and the next one decide the outcome, even if the function catches their errors */
+	const char *strayed;
 	const char *unreached; /* the wait that woke the job, until the function comes back to it */
 
 	/* the last wait that the function had to return from */
@@ -49,11 +98,20 @@ struct StepWatch
 	bool has_refused;
 };
 
+/* Before the call, for each job that has steps. Its row has these attempts and headers. Returns the wait that woke it. */
+const char *step_watch_add_job(StepWatch *watch, const JobRef &job, int32 attempts, Jsonb *headers);
+
 /* Call fn(arg) with this watch. */
 void step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg);
 
 /* After a call for a single job: refuse a write after a wait. */
 void step_watch_check_wait(StepWatch *watch);
+
+/* After any call: raise what the function must not catch, and refuse to complete a job that has left its way. */
+void step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt);
+
+/* After a call for this job has been rolled back: keep what it has asked for. */
+void step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt);
 
 /* Would each retry of the call end in this error? Then its hint names the way out. */
 bool step_watch_is_final(const StepWatch *watch, ErrorData *error);
@@ -61,8 +119,24 @@ bool step_watch_is_final(const StepWatch *watch, ErrorData *error);
 /* The others are for the calls that a function makes, and do nothing outside a handler. */
 bool step_watch_is_of_queue(Name queue);
 
-/* The function goes on to a step or wait of its locked job: save the failures that it has caught. */
-void step_watch_go_on(const JobRef &job);
+/* The function comes to a step or wait. If it goes on to one, its job is locked, and the failures that it has caught are saved. */
+void step_watch_reach(const JobRef &job, const char *step);
+void step_watch_go_on(const JobRef &job, const char *step);
+
+/* That step or wait is new. 55000 if earlier runs went another way after a failure. */
+void step_watch_check_way(const JobRef &job, const char *step);
+
+/* Have earlier runs come further than the function so far? */
+bool step_watch_is_replaying(const JobRef &job);
+
+/* Apply them until the function goes on. Returns false outside a handler, where a time limit raises 0A000. */
+bool step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, bool *is_last);
+
+void step_watch_note_compensates();
+
+/* The number of the step's next failure, and counting a cancellation as that. */
+int32 step_watch_next_failure(const JobRef &job, const char *step);
+void step_watch_note_failure(const JobRef &job, const char *step);
 
 /* Raise the next saved failure of the step, if there is one. */
 void step_watch_replay(const JobRef &job, const char *step);

@@ -19,6 +19,7 @@
 #include "server/tables/expired_rows.h"
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/cleaner.h"
+#include "workqueue/end/compensation.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
 #include "workqueue/put/key_holder.h"
@@ -115,6 +116,8 @@ replace_earlier(PutTarget *target, KeyHolder *earlier, WorkMessage *message)
 		hold_running(target, earlier);
 		job_note_add(target->queue.log_id, earlier->key.id, JobNote::replaced);
 	}
+	else if (earlier->fate < Fate::running && (earlier->row.flow & flow_compensates) != 0)
+		compensation_begin(&target->messages, &target->queue, &earlier->row);
 	else if (earlier->fate < Fate::running)
 	{
 		message_delete(&target->messages, &earlier->row, target->queue.queue_id);

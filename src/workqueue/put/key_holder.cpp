@@ -81,7 +81,7 @@ lock_message(KeyLock *lock)
 	message_row_read(slot, row);
 	holder->fate = Fate::lost;
 	/* such a job stands for no duplicate, even while it is still running */
-	if (claim == JobClaim::cancelled || claim == JobClaim::replaced ||
+	if (claim > JobClaim::held || (row->flow & flow_cancelled) != 0 ||
 		(claim == JobClaim::held && job_note_exists(row->log_id, holder->key.id, JobNote::replaced)))
 		return true;
 	/* a cancellation that began after we had the key counts as coming after us */

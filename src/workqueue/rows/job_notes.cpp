@@ -208,6 +208,12 @@ job_note_await_cancel(int64 log_id, const core::Uuid &id)
 			return found;
 }
 
+bool
+job_note_spares(int64 log_id, const core::Uuid &id, int16 flow)
+{
+	return (flow & flow_compensates) != 0 && !job_note_exists(log_id, id, JobNote::forced);
+}
+
 LocalArray<core::Uuid>
 job_notes_cancelled(int64 log_id)
 {
@@ -284,8 +290,17 @@ job_note_claim(const MessageTable *messages, TupleTableSlot *message)
 	}
 	index_scan_close(&scan);
 	if (claim == JobClaim::none && met && job_note_exists(log_id, id, JobNote::replaced))
-		return JobClaim::replaced;
-	return claim;
+		claim = JobClaim::replaced;
+
+	const int16 flow =
+		slot_attisnull(message, message_col_flow + 1) ? 0 : DatumGetInt16(slot_datum(message, message_col_flow));
+
+	if ((flow & flow_compensates) == 0 || claim == JobClaim::held)
+		return claim;
+	/* the cleanup deletes the first note of a marked job, maybe during a second cancellation */
+	if ((flow & flow_cancelled) != 0)
+		return job_note_spares(log_id, id, flow) ? JobClaim::none : JobClaim::cancelled;
+	return claim != JobClaim::none && job_note_spares(log_id, id, flow) ? JobClaim::compensation : claim;
 }
 
 } // namespace queen

@@ -33,6 +33,7 @@ enum class JobNote : uint8
 	wanted = 0x40,	  /* it stands for a duplicate that would have lived longer, so it must not expire unseen */
 	passed = 0x60,	  /* it was lost, and a newer job has taken its dedup_key */
 	replaced = 0x80,  /* it is not delivered again */
+	forced = 0xa0,	  /* beside cancelled: not even to compensate */
 };
 
 /* When an id was made, rounded down to a millisecond. */
@@ -60,6 +61,9 @@ bool job_note_await_cancel(int64 log_id, const core::Uuid &id);
 /* The same without that wait. *open is the transaction, or invalid. */
 bool job_note_find_cancel(int64 log_id, const core::Uuid &id, TransactionId *open);
 
+/* Would a job with these bits of flow survive that note, in order to compensate? */
+bool job_note_spares(int64 log_id, const core::Uuid &id, int16 flow);
+
 /* The ids of all jobs with that note. */
 LocalArray<core::Uuid> job_notes_cancelled(int64 log_id);
 
@@ -76,6 +80,7 @@ enum class JobClaim
 	held, /* by a transaction that is still open */
 	replaced,
 	cancelled,
+	compensation, /* one of those two, but it has asked to compensate, and its row is yet to be marked */
 };
 
 /* The slot has a row of queen.messages. The first deliveries of a call mostly share one lookup. */

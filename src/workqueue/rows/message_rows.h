@@ -53,6 +53,9 @@ inline constexpr int16 flow_has_steps = 1;
 inline constexpr int16 flow_is_needed = 2;
 inline constexpr int16 flow_needs_unmet = 4;
 inline constexpr int16 flow_wakes_on_any = 8; /* only while it waits */
+inline constexpr int16 flow_compensates = 16; /* this and the next two: see ../end/README.md */
+inline constexpr int16 flow_cancelled = 32;
+inline constexpr int16 flow_is_compensating = 64;
 
 /* The delay of a job that waits without a timeout. It ends before the year 9999. */
 inline constexpr int64 endless_wait = 7000 * 365 * USECS_PER_DAY;

@@ -35,6 +35,21 @@ struct JobLink
 	const char *need_end;  /* null until the step has counted it */
 	TimestampTz dead_since = DT_NOEND;
 	ItemPointerData tid;
+
+	/* What its job reads. */
+	const char *
+	state() const
+	{
+		return need_end != nullptr ? need_end : dead_since != DT_NOEND ? "dead" : "unfinished";
+	}
+
+	/* Has its need changed only after the step was written? Then need_end keeps the earlier state, and is not counted. */
+	bool
+	is_late() const
+	{
+		return need_end != nullptr &&
+			   (strcmp(need_end, "unfinished") == 0 || (is_strict && strcmp(need_end, "dead") == 0));
+	}
 };
 
 /* Open a scan by (queue_id, job_id, step, need_id), or by (need_queue_id, need_id, job_id). */

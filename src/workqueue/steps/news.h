@@ -18,13 +18,14 @@ extern const TransactionParticipant job_news_participant;
 /* The values are stored. */
 enum class NewsTopic : int16
 {
-	need_changed, /* a needed job has ended, died or been revived */
-	step_changed, /* a waiting job may be able to go on */
-	job_cancelled,
+	need_changed,	/* a needed job has ended, died or been revived */
+	step_changed,	/* a waiting job may be able to go on */
+	job_cancelled,	/* or it has begun to compensate */
 	queue_emptied,	/* by a purge or drop */
 	job_cancelling, /* it has the note, which its consumer may have missed */
 	results_failed, /* of these two, from_id is the tenant, and from_step the header and, on a new line, the error */
 	results_cancelled,
+	signals_unread, /* by a job that has ended */
 };
 
 /* News may be repeated, and read in any order. Except for results, they only say where to look. */

@@ -15,17 +15,17 @@ namespace queen
 namespace
 {
 
-/* Those of a failure and of a later wait. */
-constexpr char name_separators[] = "\x1e\x1f";
+/* Those of a failure, of a later wait, and of a marker. */
+constexpr char name_separators[] = "\x1e\x1f\x1d";
 
 } // namespace
 
 const char *
 step_name_stored(const StepName &name)
 {
-	if (name.round == 1 && !name.is_failure)
+	if (name.round == 1 && !name.is_failure && !name.is_marker)
 		return name.base;
-	return psprintf("%s%c%d", name.base, name_separators[!name.is_failure], name.round);
+	return psprintf("%s%c%d", name.base, name_separators[name.is_marker ? 2 : !name.is_failure], name.round);
 }
 
 StepName
@@ -37,7 +37,7 @@ step_name_parse(const char *stored)
 		return {stored};
 	return {pnstrdup(stored, (Size) (separator - stored)),
 			(int32) std::clamp(strtol(separator + 1, nullptr, 10), 1L, (long) max_steps),
-			*separator == name_separators[0]};
+			*separator == name_separators[0], *separator == name_separators[2]};
 }
 
 const char *

@@ -1,5 +1,5 @@
 /*
- * step_names.h: the names under which later waits and saved failures are stored. All functions raise.
+ * step_names.h: the names under which later waits, saved failures and the answers of queen.had_passed are stored. All functions raise.
  *
  * A control character and a number follow the user's name. No user can choose such a name, so none needs escaping.
  */
@@ -16,6 +16,7 @@ struct StepName
 	const char *base;
 	int32 round = 1;
 	bool is_failure = false;
+	bool is_marker = false;
 };
 
 const char *step_name_stored(const StepName &name);

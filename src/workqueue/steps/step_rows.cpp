@@ -6,7 +6,9 @@
 #include "workqueue/steps/step_rows.h"
 
 #include "message/printable.h"
+#include "server/calls/json_writer.h"
 #include "server/calls/uuids.h"
+#include "workqueue/steps/step_names.h"
 
 namespace queen
 {
@@ -14,7 +16,7 @@ namespace queen
 namespace
 {
 
-constexpr const char *kind_names[] = {"saved", "signal", "sleep", "children", "failure", "needs", "end"};
+constexpr const char *kind_names[] = {"saved", "signal", "sleep", "children", "failure", "marker", "needs", "end"};
 
 struct StepValues
 {
@@ -30,7 +32,7 @@ values_of(const JobStep &step)
 					   text_of(step_kind_name(step.kind)), TimestampTzGetDatum(step.created_at),
 					   TimestampTzGetDatum(step.deadline), TimestampTzGetDatum(step.written_at),
 					   Int32GetDatum(step.total), Int32GetDatum(step.ended), Int32GetDatum(step.completed),
-					   text_of(step.outcome), text_of(step.failure), step.result}};
+					   text_of(step.outcome), text_of(step.remark()), step.result}};
 
 	row.nulls[step_col_deadline] = step.deadline == DT_NOEND;
 	row.nulls[step_col_written_at] = step.written_at == DT_NOEND;
@@ -39,19 +41,23 @@ values_of(const JobStep &step)
 	return row;
 }
 
+/* A count takes longer than a step, so only some names cause one. Rounds have a limit of their own. */
 void
-check_room(const JobRef &job)
+check_room(const JobStep &step)
 {
+	constexpr uint32 names_of_count = 256;
+	const JobRef &job = step.job;
 	int entries = 0;
 	IndexScan scan;
 
+	if (hash_bytes((const unsigned char *) step.name, (int) strlen(step.name)) % names_of_count != 0 ||
+		step_name_parse(step.name).round > 1)
+		return;
 	steps_open(&scan, RowExclusiveLock);
 	for (index_scan_start(&scan, {job.queue_id, &job.id}); index_scan_next_entry(&scan, ForwardScanDirection);)
 		entries++;
 	if (entries >= max_steps && index_count_rows(scan.table, scan.index, {job.queue_id, &job.id}) >= max_steps)
-		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-						errmsg("job %s cannot have more than %d steps", uuid_text(job.id), max_steps),
-						errhint("Give parts of the work to children, or go on in a new job.")));
+		raise_too_many_steps(job);
 	index_scan_close(&scan);
 }
 
@@ -97,19 +103,23 @@ step_read(TupleTableSlot *slot)
 	slot_getallattrs(slot);
 	while (kind > 0 && strcmp(kind_names[kind], kind_name) != 0)
 		kind--;
-	return {{slot_int8(slot, step_col_queue_id), uuid_from_datum(slot_datum(slot, step_col_job_id))},
-			slot_cstring(slot, step_col_step),
-			(StepKind) kind,
-			time(step_col_created_at),
-			time(step_col_deadline),
-			time(step_col_written_at),
-			count(step_col_total),
-			count(step_col_ended),
-			count(step_col_completed),
-			slot_cstring(slot, step_col_outcome),
-			slot_cstring(slot, step_col_failure),
-			slot->tts_isnull[step_col_result] ? 0 : datumCopy(slot->tts_values[step_col_result], false, -1),
-			slot->tts_tid};
+
+	JobStep step = {{slot_int8(slot, step_col_queue_id), uuid_from_datum(slot_datum(slot, step_col_job_id))},
+					slot_cstring(slot, step_col_step),
+					(StepKind) kind,
+					time(step_col_created_at),
+					time(step_col_deadline),
+					time(step_col_written_at),
+					count(step_col_total),
+					count(step_col_ended),
+					count(step_col_completed),
+					slot_cstring(slot, step_col_outcome),
+					nullptr,
+					slot->tts_isnull[step_col_result] ? 0 : datumCopy(slot->tts_values[step_col_result], false, -1),
+					slot->tts_tid};
+
+	step.set_remark(slot_cstring(slot, step_col_failure));
+	return step;
 }
 
 bool
@@ -161,6 +171,20 @@ steps_of_job(const JobRef &job)
 	return steps;
 }
 
+bool
+job_has_unread_signals(const JobRef &job)
+{
+	bool found = false;
+	IndexScan scan;
+
+	steps_open(&scan, AccessShareLock);
+	for (index_scan_start(&scan, {job.queue_id, &job.id}); !found && index_scan_next(&scan);)
+		found = !slot_attisnull(scan.slot, step_col_outcome + 1) &&
+				varlena_bytes(slot_datum(scan.slot, step_col_outcome)) == JobStep::unread;
+	index_scan_close(&scan);
+	return found;
+}
+
 const char *
 wait_that_woke(const LocalArray<JobStep> &steps)
 {
@@ -173,7 +197,7 @@ wait_that_woke(const LocalArray<JobStep> &steps)
 	{
 		const TimestampTz ended = Min(step.written_at, step.deadline);
 
-		if (step.kind == StepKind::needs || (step.kind == StepKind::signal && step.created_at == step.written_at))
+		if (!step.is_reached())
 			continue;
 		last_begun = Max(last_begun, step.created_at);
 		if (step.kind != StepKind::saved && step.kind != StepKind::failure && ended <= now && ended > last_ended)
@@ -211,7 +235,7 @@ step_insert(const JobStep &step)
 	const StepValues row = values_of(step);
 
 	if (step.kind < StepKind::needs)
-		check_room(step.job);
+		check_room(step);
 
 	Relation table = open_table(Table::job_steps, RowExclusiveLock);
 	const bool inserted = insert_row_unless_exists(table, step_cols, row.values, row.nulls);
@@ -239,6 +263,15 @@ step_time_out_if_due(JobStep *step)
 		step->write("timed_out");
 		step_update(*step);
 	}
+}
+
+void
+raise_too_many_steps(const JobRef &job)
+{
+	ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+					errmsg("job %s cannot have more than %d steps", uuid_text(job.id), max_steps),
+					errhint("Give parts of the work to children, or go on in a new job.")));
+	pg_unreachable();
 }
 
 void

@@ -24,6 +24,9 @@ inline constexpr const char *needs_step = "needs";
 /* Its outcome says how a needed job has ended. No call accepts this name. */
 inline constexpr const char *end_step = "";
 
+/* For JobStep::next: a replay need not come to this step, or to any step after this failure. */
+inline constexpr const char *off_the_way = "";
+
 inline constexpr int max_steps = 10000;
 inline constexpr Size max_step_result = Size{16} << 20;
 inline constexpr int64 max_step_timeout = 3653 * USECS_PER_DAY;
@@ -54,6 +57,7 @@ enum class StepKind
 	sleep,
 	children,
 	failure,
+	marker,
 	needs,
 	end,
 };
@@ -66,7 +70,7 @@ struct JobStep
 	JobRef job;
 	const char *name;
 	StepKind kind;
-	TimestampTz created_at; /* equals written_at for a signal that came before its wait */
+	TimestampTz created_at; /* equals written_at for a signal that its job has not come to */
 	TimestampTz deadline = DT_NOEND;
 	TimestampTz written_at = DT_NOEND;
 	int32 total;
@@ -76,6 +80,35 @@ struct JobStep
 	const char *failure; /* why its job must become a dead letter; empty once it has */
 	Datum result;		 /* a jsonb that may be toasted, or 0 */
 	ItemPointerData tid;
+	const char *next; /* of a failure, the step that followed it; off_the_way; or null, as all rows of 1.4 have */
+
+	/* A signal has this outcome until the job has read it, or its end is reported. Users see "signalled". */
+	static constexpr const char *unread = "unread";
+
+	bool
+	has_outcome(const char *word) const
+	{
+		return outcome != nullptr && strcmp(outcome, word) == 0;
+	}
+
+	const char *
+	shown_outcome() const
+	{
+		return has_outcome(unread) ? "signalled" : outcome;
+	}
+
+	/* The column failure holds whichever of the two members the kind has. */
+	const char *
+	remark() const
+	{
+		return has_links() ? failure : next;
+	}
+
+	void
+	set_remark(const char *text)
+	{
+		(has_links() ? failure : next) = text;
+	}
 
 	bool
 	has_links() const
@@ -87,6 +120,13 @@ struct JobStep
 	dooms_job() const
 	{
 		return failure != nullptr && *failure != '\0';
+	}
+
+	/* Has the job's code come to it, as a step or wait? */
+	bool
+	is_reached() const
+	{
+		return kind < StepKind::marker && (kind != StepKind::signal || created_at != written_at);
 	}
 
 	/* A timeout is written only when somebody looks. */
@@ -126,6 +166,8 @@ bool step_has_begun(const JobRef &job, const char *name);
 /* All but its end. Their results stay toasted. */
 LocalArray<JobStep> steps_of_job(const JobRef &job);
 
+bool job_has_unread_signals(const JobRef &job);
+
 /* The name of the wait that has ended last, unless the job has saved or begun anything since; or null. */
 const char *wait_that_woke(const LocalArray<JobStep> &steps);
 
@@ -139,7 +181,7 @@ enum class StepLock
 /* Lock the latest version. The caller must bound a wait. */
 StepLock step_lock(const JobRef &job, const char *name, bool wait, JobStep *step);
 
-/* Returns false at once if a committed or open transaction has inserted it. 54000 if the job has too many. */
+/* Returns false at once if a committed or open transaction has inserted it. 54000 soon after the job has too many. */
 bool step_insert(const JobStep &step);
 
 /* Write a locked step, once. */
@@ -147,6 +189,8 @@ void step_update(const JobStep &step);
 
 /* Time out a wait whose deadline has passed, unless another transaction has it. */
 void step_time_out_if_due(JobStep *step);
+
+[[noreturn]] void raise_too_many_steps(const JobRef &job);
 
 /* 54000 unless a step can hold this jsonb, which may be 0. */
 void step_check_result(Datum result);

@@ -7,6 +7,7 @@
 
 #include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
+#include "workqueue/end/compensation.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/rows/delivery_rows.h"
 #include "workqueue/rows/receipts.h"
@@ -160,6 +161,13 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		/* the end of the producer's transaction may wake no one */
 		look_again_at(take, take->now + held_retry);
 		return RowOutcome::later;
+	}
+	if (claim == JobClaim::compensation)
+	{
+		take->taken.must_commit = true;
+		if (!take->look_only)
+			(void) compensation_try_to_begin(&take->messages, take->queue, slot, snapshot);
+		return take->look_only ? RowOutcome::left : RowOutcome::gone;
 	}
 	aborted = failed_delivery_message(take->messages.install_id, before.log_id, before.order, own, &not_before);
 	if (aborted > 0 && !is_settled(take, &before, own, aborted))

@@ -1,8 +1,8 @@
 /*
  * erase_lock.h: the lock that queen.erase holds exclusively through all its steps, and that redrives share.
  */
-#ifndef QUEEN_ERASE_ERASE_LOCK_H
-#define QUEEN_ERASE_ERASE_LOCK_H
+#ifndef QUEEN_MESSAGE_ERASE_LOCK_H
+#define QUEEN_MESSAGE_ERASE_LOCK_H
 
 #include "server/calls/errors.h"
 #include "server/transactions/locks.h"

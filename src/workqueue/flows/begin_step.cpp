@@ -1,0 +1,150 @@
+/*
+ * begin_step.cpp: queen.begin_step and had_passed. README.md has the protocol.
+ *
+ * Raises. Locks, to the end of the transaction: the job's row, then a step. Runs in backends, at any isolation level.
+ */
+#include "message/arguments.h"
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+#include "workqueue/flows/running_job.h"
+#include "workqueue/flows/step_watch.h"
+#include "workqueue/rows/job_notes.h"
+
+namespace queen
+{
+
+namespace
+{
+
+struct Beginning
+{
+	bool is_cancellable;
+	int32 failure;
+	StepLimits limits;
+};
+
+Beginning
+beginning_argument(FunctionCallInfo fcinfo)
+{
+	constexpr JsonField fields[] = {
+		{"cancellable", BOOLOID}, {"failure", INT4OID}, {"max_attempts", INT4OID}, {"time_limit", INTERVALOID}};
+	NullableDatum options[std::size(fields)];
+
+	json_object_read(json_field_jsonb(fcinfo->args[3]), "options", fields, options, "option");
+
+	const auto [cancellable, failure, max_attempts, time_limit] = options;
+
+	return {json_option_flag(cancellable),
+			json_option_count(failure, "failure", max_steps, 0),
+			{json_option_count(max_attempts, "max_attempts", max_attempts_limit, 0),
+			 time_limit.isnull
+				 ? 0
+				 : interval_in_range(DatumGetIntervalP(time_limit.value), "time_limit", 1000, max_step_timeout)}};
+}
+
+/* Mostly nothing changes, and a lock would cost the caller a flush. */
+bool
+needs_lock(const RunningJob *running, const Beginning &beginning)
+{
+	const ReceiptReader *reader = &running->reader;
+	const int16 flow = reader->row.flow;
+
+	return beginning.limits.max_attempts != 0 ||
+		   job_note_claim(&reader->messages, reader->scan.slot) != JobClaim::none ||
+		   (beginning.is_cancellable && (flow & (flow_compensates | flow_cancelled)) != flow_compensates);
+}
+
+const char *
+begin(RunningJob *running, const Beginning &beginning)
+{
+	if (!running_job_find(running) ||
+		(needs_lock(running, beginning) && !running_job_lock(running, beginning.is_cancellable)))
+		return "lost";
+
+	const JobRef &job = running->job;
+	JobStep step;
+
+	step_watch_go_on(job, running->step);
+
+	const char *failure = step_name_stored(
+		{running->step, beginning.failure != 0 ? beginning.failure : step_watch_next_failure(job, running->step),
+		 true});
+	bool has_failure = step_look_up(job, failure, &step);
+	const bool is_saved = !has_failure && step_look_up(job, running->step, &step);
+
+	if (!has_failure && !is_saved)
+		step_watch_check_way(job, running->step);
+	if (!has_failure && !is_saved && beginning.is_cancellable && running_job_is_cancelled(running))
+	{
+		step = step_new(job, failure, StepKind::failure);
+		step.next = off_the_way;
+		step.write("cancelled");
+		has_failure = step_insert_or_lock(&step);
+		running_job_begin_compensation(running);
+	}
+	if (has_failure && step.has_outcome("cancelled"))
+	{
+		step_watch_note_failure(job, running->step);
+		return "cancelled";
+	}
+	if (is_saved)
+		return "saved";
+
+	bool is_last = false;
+
+	/* a handler gets the saved failure from queen.save_step, if not from here */
+	if (!has_failure && !step_watch_limit(job, running->step, beginning.limits, &is_last))
+		is_last = running_job_limit_attempts(running, beginning.limits.max_attempts);
+	step_watch_note_look(job, running->step, !has_failure);
+	return is_last ? "last_attempt" : "begun";
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_begin_step)
+QUEEN_FUNCTION(queen_had_passed)
+
+/* queen.begin_step(message_id, receipt, step, options) returns text */
+Datum
+queen_begin_step(PG_FUNCTION_ARGS)
+{
+	RunningJob running;
+
+	running_job_open(&running, fcinfo, "queen.begin_step()");
+	step_check_name(running.step);
+
+	const char *answer = begin(&running, beginning_argument(fcinfo));
+
+	receipt_reader_close(&running.reader);
+	PG_RETURN_TEXT_P(cstring_to_text(answer));
+}
+
+/* queen.had_passed(message_id, receipt, name, options) returns boolean */
+Datum
+queen_had_passed(PG_FUNCTION_ARGS)
+{
+	constexpr JsonField fields[] = {{"replaying", BOOLOID}};
+	NullableDatum replaying;
+	RunningJob running;
+	JsonbValue answer;
+
+	running_job_open(&running, fcinfo, "queen.had_passed()", false);
+	json_object_read(json_field_jsonb(fcinfo->args[3]), "options", fields, &replaying, "option");
+
+	const char *name = name_to_cstring(name_argument(fcinfo, 2, "name"));
+
+	if (!running_job_lock(&running))
+		raise_receipt_lost(running.message_id);
+
+	JobStep marker = step_new(running.job, step_name_stored({.base = name, .is_marker = true}), StepKind::marker);
+
+	marker.write("saved",
+				 jsonb_parse(json_option_flag(replaying, step_watch_is_replaying(running.job)) ? "true" : "false"));
+	(void) step_insert_or_lock(&marker);
+	running_job_go_on(&running);
+	receipt_reader_close(&running.reader);
+	PG_RETURN_BOOL(marker.result != 0 && JsonbExtractScalar(&DatumGetJsonbP(marker.result)->root, &answer) &&
+				   answer.type == jbvBool && answer.val.boolean);
+}
+
+} // namespace queen
