@@ -113,7 +113,7 @@ def statements(monkeypatch):
     sent, send = [], Connection.send
 
     def note(conn, sql, params=(), sleep=0):
-        sent.append(" ".join([sql, *params]))
+        sent.append(" ".join([sql, *map(str, params)]))
         send(conn, sql, params, sleep)
 
     monkeypatch.setattr(Connection, "send", note)

@@ -226,21 +226,6 @@ def test_had_passed_tells_old_jobs_from_new_ones_for_good(db, q, jobs, play):
     assert make_job(1).had_passed("charge") is False
 
 
-def test_had_passed_does_not_wait_for_steps_that_a_replay_skips(q, jobs, drain, order):
-    @jobs.work(q.name)
-    def handler(job):
-        job.step("charge", int)
-        if job.attempt == 1:
-            with ThreadPoolExecutor() as pool:
-                pool.submit(job.step, "beside", int).result()
-            job.step("outer", lambda: [job.step("inner", int), fail(Retry(0))])
-        return job.had_passed("fraud")
-
-    order.place()
-    drain()
-    assert order.job.result is False
-
-
 @pytest.mark.parametrize("limit_of_job", [1, 25])
 @pytest.mark.parametrize("is_caught", [True, False])
 def test_the_handler_sees_only_the_last_error_of_a_step(q, jobs, play, order, limit_of_job, is_caught):
@@ -374,6 +359,22 @@ def test_a_replay_that_goes_another_way_after_a_failure_stops(db, q, jobs, drain
         f'after the failure of step "reserve", an earlier run went on to "refund", but this one to {now}\n'
         "Branch only on what a saved error keeps, and guard new or removed steps with had_passed. Then retry the job."
     )
+
+
+def test_a_replay_need_not_come_to_steps_inside_or_beside_others(q, jobs, drain, order):
+    @jobs.work(q.name)
+    def handler(job):
+        with suppress(KeyError):
+            job.step("reserve", lambda: fail(KeyError()))
+        job.step("refund", lambda: order.step(job, "inner"))
+        if job.attempt == 1:
+            with ThreadPoolExecutor() as pool:
+                pool.submit(order.step, job, "beside").result()
+            raise Retry(0)
+
+    order.place()
+    drain()
+    assert order.outcome == ("completed", ["inner", "beside"])
 
 
 def test_a_branch_gets_time_to_take_its_way_again(q, jobs, drain, order, monkeypatch):
