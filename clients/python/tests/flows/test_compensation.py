@@ -118,13 +118,14 @@ def test_a_running_step_ends_and_the_next_one_is_cancelled_in_each_run(q, jobs, 
     assert order.outcome == ("cancelled", ["inner", "refund", "mail"])
 
 
-def test_a_cancellation_replaces_the_unsaved_failures_of_its_step(q, jobs, drain, order):
+def test_a_replay_gets_the_cancellation_after_the_same_failures(q, jobs, drain, order):
     @jobs.work(q.name)
     def handler(job):
         with suppress(Cancelled), job.cancellable():
-            while True:
-                with suppress(KeyError):
-                    job.step("ship", lambda: fail(KeyError(order.done.append("try"), order.cancel())))
+            try:
+                job.step("ship", lambda: fail(KeyError(order.done.append("try"), order.cancel())))
+            except Exception:
+                return order.step(job, "ship")
         order.step(job, "refund")
         job.wait_for_signal("refunded")
 
@@ -191,6 +192,33 @@ def test_branches_have_the_scope_where_they_were_started(q, jobs, play, order):
     order.signal("receipt")
     play()
     assert order.outcome == ("cancelled", [Cancelled, Cancelled, True])
+
+
+def test_a_branch_that_gather_leaves_behind_is_cancelled_too(q, jobs, drain, order):
+    @jobs.work(q.name)
+    async def handler(job):
+        is_packing, is_cancelled = asyncio.Event(), asyncio.Event()
+
+        async def pay():
+            await is_packing.wait()
+            order.cancel()
+            try:
+                await order.step_async(job, "charge")
+            finally:
+                is_cancelled.set()
+
+        async def ship():
+            await job.step_async("pack", is_packing.set)
+            await is_cancelled.wait()
+            await order.step_async(job, "ship")
+
+        with suppress(Cancelled), job.cancellable():
+            await asyncio.gather(pay(), shipping := asyncio.create_task(ship()))
+        await asyncio.gather(shipping, order.step_async(job, "refund"), return_exceptions=True)
+
+    order.place()
+    drain()
+    assert order.outcome == ("cancelled", ["refund"])
 
 
 def test_any_error_passes_through_the_block():

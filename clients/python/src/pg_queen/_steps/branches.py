@@ -7,7 +7,7 @@ import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, TypeAlias
 
 Branch: TypeAlias = "asyncio.Task[Any] | None"
 
@@ -16,7 +16,8 @@ PAUSE = 0.005
 PATIENCE = 200
 
 
-class Site(NamedTuple):
+@dataclass(eq=False, slots=True)
+class Site:
     """Where the handler has called a step or wait."""
 
     caller: object
@@ -24,7 +25,9 @@ class Site(NamedTuple):
     is_nested: bool
     is_aside: bool
     """A replay need not come to it, since it is in another step or beside one."""
-    is_cancellable: bool
+    is_cancellable: bool = False
+    is_last: bool | None = None
+    """Whether this is the step's last attempt. None unless it has its own max_attempts."""
 
 
 @dataclass(eq=False, slots=True)
@@ -48,13 +51,13 @@ class Branches:
             self._seen.add(branch)
             branch.add_done_callback(self._seen.discard)
 
-    def site(self, is_nested: bool, is_cancellable: bool) -> Site:
+    def site(self, is_nested: bool) -> Site:
         caller: object = (asyncio._get_running_loop() and asyncio.current_task()) or threading.get_ident()
         is_main = caller == (self.root or self.thread)
-        if isinstance(caller, int) and not is_main:  # a pool's thread serves several branches
+        if not is_main and isinstance(caller, int):  # a pool's thread serves several branches
             caller = object()
         is_aside = is_nested or self.calls > 0 or not is_main
-        return Site(caller, is_nested, is_aside, is_cancellable and not is_nested)
+        return Site(caller, is_nested, is_aside)
 
     @property
     def are_between_calls(self) -> bool:

@@ -37,17 +37,12 @@ class Failures:
     def next_number(self, step: str) -> int:
         return self._counts.get(step, 0) + 1
 
-    def first_unsaved_number(self, step: str) -> int:
-        return self.next_number(step) - sum(it.step == step for it in self.unsaved)
-
     def add_unsaved(self, failure: Failure) -> None:
         self._add(failure)
         self.unsaved += (failure,)
 
     def add_saved(self, failure: Failure, then: Iterable[dict[str, Any]] = ()) -> None:
-        """It takes the place of its step's unsaved failures."""
         self._add(failure)
-        self.unsaved = tuple(it for it in self.unsaved if it.step != failure.step)
         for point in [(it["step"], it["round"]) for it in then]:
             if point not in self.called:
                 self.expected.setdefault(point, failure)

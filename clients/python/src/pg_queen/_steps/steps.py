@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import partial
 from shlex import quote
-from typing import Any, Concatenate, NamedTuple, NoReturn, ParamSpec, TypeVar
+from typing import Any, Concatenate, NoReturn, ParamSpec, TypeVar
 from uuid import UUID
 
 from .._blocks import Blocks
@@ -27,6 +27,7 @@ from .._values import pack, unpack
 from .._verdicts import Cancelled, Fail, Postpone
 from ..errors import EncodeError, OutcomeUnknown, WrongNode, describe, sqlstate
 from .branches import PATIENCE, PAUSE, Branch, Branches, Site, cancel_later, current, let_results_arrive
+from .cancellation import BLOCKS, Block, Cleanup
 from .failures import Failure, Failures, Point, is_cancellation
 from .hooks import Framework, Test, Work
 from .limits import Limits, overrun, within
@@ -55,31 +56,9 @@ class JobResult:
     result: Any
 
 
-class _Try(NamedTuple):
-    """A step whose work is under way."""
-
-    site: Site
-    is_last: bool | None
-    """None unless the step has its own max_attempts."""
-
-
 _PLAIN = Framework()
 _AT_ONCE = nullcontext()
 _IN_STEP: ContextVar[tuple[Steps, str, Transaction | None] | None] = ContextVar("pg_queen_step", default=None)
-_CANCELLABLE: ContextVar[tuple[Steps, ...]] = ContextVar("pg_queen_cancellable", default=())
-
-
-class _Cancellable:
-    """contextlib.contextmanager would fail on an error that is a frozen dataclass."""
-
-    def __init__(self, steps: Steps) -> None:
-        self._steps = steps
-
-    def __enter__(self) -> None:
-        self._token = _CANCELLABLE.set((*_CANCELLABLE.get(), self._steps))
-
-    def __exit__(self, *_: object) -> None:
-        _CANCELLABLE.reset(self._token)
 
 
 def _claiming(
@@ -89,8 +68,11 @@ def _claiming(
     is_signal = act.__name__ == "wait_for_signal"
 
     async def claimed(self: Steps, name: str, is_async: bool, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        is_cancellable = self in _CANCELLABLE.get() and not self.is_cleaning_up
-        site = self.branches.site(self.current_step is not None, is_cancellable)
+        site = self.branches.site(self.current_step is not None)
+        if BLOCKS.get() and not site.is_nested and (blocks := [it for it in BLOCKS.get() if it.owner is self]):
+            site.is_cancellable = not self.cleanup or (
+                is_async and await self.cleanup.has_left_behind(site.caller, blocks)
+            )
         while is_async and self.waits_in_progress:
             await asyncio.sleep(PAUSE)
         has_ended = self.end or self.refusal or self.retried or self.branches.is_closed
@@ -144,14 +126,14 @@ class Steps(Store):
     """Decides the outcome, even if the handler catches it."""
     retried: Exception | None = None
     """The error of a step that has attempts left. It ends this one, and the handler does not see it."""
-    is_cleaning_up: bool = False
-    """The handler has got Cancelled, so the job will end as cancelled."""
+    cleanup: Cleanup | None = None
+    """Set once the handler has got Cancelled, so the job will end as cancelled."""
     has_worked: bool = False
     waits_in_progress: int = 0
     branches: Branches = field(default_factory=Branches)
     _rounds: dict[str, int] = field(default_factory=dict)  # the names in use; 0 unless it is that of a signal
     _failures: Failures = field(default_factory=Failures)
-    _tries: dict[str, _Try] = field(default_factory=dict)
+    _sites: dict[str, Site] = field(default_factory=dict)  # of the steps in progress
     _used_up: str | None = None  # the step whose last attempt has failed, until that failure is saved
     _transactions: tuple[Transaction, ...] = ()  # of the steps in progress
     _late_calls: int = 0
@@ -165,8 +147,8 @@ class Steps(Store):
     def is_stuck(self) -> bool:
         return self._late_calls > _MOST_LATE_CALLS and not self.is_in_batch
 
-    def cancellable(self) -> _Cancellable:
-        return _Cancellable(self)
+    def cancellable(self) -> Block:
+        return Block(self)
 
     @_claiming
     async def step(
@@ -183,20 +165,21 @@ class Steps(Store):
             self.refuse(f"step {name!r} needs a function, such as a lambda, not a {type(work).__name__}")
         outcome, stored = await self._replay(name, is_async, site) if self.has_steps else ("absent", None)
         if outcome == "absent":
-            await self._go_on((name, 1), is_async, site)
+            if self._failures.unsaved or self._failures.expected or self.test:
+                await self._go_on((name, 1), is_async, site)
             if self.is_stopping() and not (self.is_in_batch or site.is_nested):
                 self._unwind("stopped")
-            is_announced = self.run and (site.is_cancellable or limits.max_attempts)
-            is_last = await self._begin(name, is_async, site, limits.max_attempts) if is_announced else None
+            if self.run and (site.is_cancellable or limits.max_attempts):
+                await self._begin(name, is_async, site, limits.max_attempts)
             if self.test and self.test.mishaps.times_out(self.job_id, (name, 1), False):
                 work = partial(self._time_out, overrun(name, limits.seconds), is_async)
             elif limits.seconds and self.run and not self.test:
                 work = partial(within if is_async else self._watched, name, limits.seconds, work)
-            self._tries[name] = _Try(site, is_last)
+            self._sites[name] = site
             try:
                 stored = await self.framework.perform(self, name, work, own, is_atomic, is_async)
             finally:
-                del self._tries[name]
+                del self._sites[name]
             self.has_worked = True
             if self.run:
                 self._set_last(self.has_one_attempt)  # the attempts count anew
@@ -247,7 +230,7 @@ class Steps(Store):
     async def needs(self, is_async: bool) -> dict[str, JobResult]:
         if not self.has_steps:
             return {}
-        site = self.branches.site(self.current_step is not None, False)
+        site = self.branches.site(self.current_step is not None)
         self._failures.note_call(("needs", 1))
         self.branches.begin_call(is_async)
         try:
@@ -280,7 +263,7 @@ class Steps(Store):
         """Returns what counts as the handler's exception. A retry would only replay a saved failure."""
         if self.retried or self.refusal:
             return self.retried or self.refusal
-        if error is None or (self.is_cleaning_up and is_cancellation(error)):
+        if error is None or (self.cleanup and is_cancellation(error)):
             if not self.end and (text := self._failures.other_way(None)):
                 self.refusal = Fail(text)
         elif failure := self._failures.saved_cause(error):
@@ -332,8 +315,9 @@ class Steps(Store):
         else:
             self.taken.pop("is_last", None)
 
-    def _cancellation(self) -> Cancelled:
-        self.is_cleaning_up = True
+    def _cancellation(self, site: Site) -> Cancelled:
+        self.cleanup = self.cleanup or Cleanup()
+        self.cleanup.unaware.discard(site.caller)
         return Cancelled(f"job {self.job_id} was cancelled")
 
     def _end_attempt(self, error: Exception, is_nested: bool) -> NoReturn:
@@ -347,7 +331,7 @@ class Steps(Store):
         outcome, stored = await self._recall(key := (name, self._failures.next_number(name), True), is_async)
         if outcome in ("failed", "cancelled"):
             saved = unseal(self.codec, stored) if outcome == "failed" else {}
-            error: BaseException = unpack_error(saved) if outcome == "failed" else self._cancellation()
+            error: BaseException = unpack_error(saved) if outcome == "failed" else self._cancellation(site)
             try:
                 if is_async and "cancelled_after" in saved:  # the handler gets the time to cancel it again
                     await asyncio.sleep(saved["cancelled_after"] + PATIENCE * PAUSE)
@@ -358,9 +342,9 @@ class Steps(Store):
             raise error
         return await self._recall((name, 1, False), is_async, "saved", "absent")
 
-    async def _begin(self, name: str, is_async: bool, site: Site, max_attempts: int | None) -> bool | None:
-        """Tells the server of a step before its work. With max_attempts, returns whether this is the last one."""
-        number, earlier = self._failures.first_unsaved_number(name), self.commits.before(name)
+    async def _begin(self, name: str, is_async: bool, site: Site, max_attempts: int | None) -> None:
+        """Tells the server of a step before its work. A replay must get Cancelled after the same failures."""
+        number, earlier = self._failures.next_number(name), self.commits.before(name)
         options = {"cancellable": site.is_cancellable, "max_attempts": max_attempts, "failure": number}
         given = {option: value for option, value in options.items() if value}
         answer = await self._run(self._asking("begin_step", name, **given), is_async)
@@ -368,11 +352,11 @@ class Steps(Store):
             self._unwind("lost")
         if answer == "cancelled":
             self.commits.note(name, earlier, True, number)
-            self._failures.add_saved(Failure(name, number, error := self._cancellation(), site))
+            self._failures.add_saved(Failure(name, number, error := self._cancellation(site), site))
             raise error
         if max_attempts:
-            self._set_last(answer == "last_attempt")
-        return answer == "last_attempt" if max_attempts else None
+            site.is_last = answer == "last_attempt"
+            self._set_last(site.is_last)
 
     def _watched(self, name: str, limit: float, work: Work, *args: object) -> Any:
         """Nothing can stop a thread, so the worker interrupts the whole handler, as at the job's time limit."""
@@ -444,7 +428,7 @@ class Steps(Store):
         """Does the step's work, and returns what is saved."""
         if (outer := _IN_STEP.get()) and outer[0] is self and outer[2]:
             self.refuse(f"step {name!r} is in the transaction of step {outer[1]!r}, which could undo it: move it out")
-        site, is_last = self._tries[name]
+        site = self._sites[name]
         token, start = _IN_STEP.set((self, name, own)), time.monotonic()
         try:
             if own:
@@ -457,9 +441,9 @@ class Steps(Store):
                 self.commits.forget(name)
             if not (own and await self._has_committed(own, name, error, is_async)):
                 is_final = isinstance(error, Fail) or self.refusal
-                if is_last is not None and isinstance(error, Exception) and not is_final:
-                    self._set_last(is_last)  # another step may have changed it
-                    if not is_last or isinstance(error, Postpone):
+                if site.is_last is not None and isinstance(error, Exception) and not is_final:
+                    self._set_last(site.is_last)  # another step may have changed it
+                    if not site.is_last or isinstance(error, Postpone):
                         self._end_attempt(error, site.is_nested)
                     self._used_up = name
                 number = self._failures.next_number(name)
@@ -535,7 +519,7 @@ class Steps(Store):
             text = self._text(name, await self._work(name, work, own, is_async), own)
             if self.run and not (self.test and own.is_borrowed):  # only the test's connection may see the job
                 earlier = self.commits.before(name)
-                options = _aside(self._tries[name].site)
+                options = _aside(self._sites[name])
                 answer = await run(self._saving(name, text, "json_build_array(result, txid_current())", **options))
                 self.commits.note(name, earlier, bool(answer))
                 own.saved = json.loads(answer) if answer else self._unwind("lost")
@@ -581,7 +565,7 @@ class Steps(Store):
                 options["cancellable"] = True
             outcome, stored = await self._await(name, timeout, is_async, ends, options)
         if outcome == "cancelled":
-            raise self._cancellation()
+            raise self._cancellation(site)
         return outcome, stored
 
     async def _recall_wait(self, point: Point, is_async: bool, ends: tuple[str, ...]) -> tuple[str, Any]:

@@ -291,9 +291,9 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
         elif lease.cancelled.is_set():
             lease.outcome = task.cut_short(lease, _stack(error))
         elif (verdict := steps.verdict(raised) if steps else raised) is None:
-            if steps and steps.has_steps and not (steps.is_in_batch or steps.is_cleaning_up):
+            if steps and steps.has_steps and not (steps.is_in_batch or steps.cleanup):
                 await _warn_of_skipped_wait(lease, steps, resolve is awaited)
-            lease.outcome = COMPLETED if steps and steps.is_cleaning_up else _success(lease, value)
+            lease.outcome = COMPLETED if steps and steps.cleanup else _success(lease, value)
         elif failure and verdict is error:
             lease.outcome, failure = failure, failure._replace(is_reported=True)  # one exception is one event
         else:

@@ -120,7 +120,7 @@ class TaskRunner:
         finally:
             if job.is_last_attempt and (timeout := timeout_error()):
                 self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(timeout)])
-        if not (job._cancelled.is_set() or job._steps.end or job._steps.is_cleaning_up):
+        if not (job._cancelled.is_set() or job._steps.end or job._steps.cleanup):
             self._finish(result, TaskResultStatus.SUCCESSFUL, value=decode_result(stored))
         return stored
 

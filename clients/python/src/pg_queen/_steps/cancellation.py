@@ -1,0 +1,42 @@
+"""Which calls of a handler can meet the cancellation of its job."""
+
+from __future__ import annotations
+
+import asyncio
+from contextvars import ContextVar
+
+from .branches import let_results_arrive
+
+
+class Cleanup:
+    """Begins when the handler gets Cancelled. From then on it may compensate, even inside a block."""
+
+    def __init__(self) -> None:
+        self.unaware: set[object] = set(asyncio.all_tasks()) if asyncio._get_running_loop() else set()
+        """The tasks from before, until they get Cancelled themselves."""
+
+    async def has_left_behind(self, caller: object, blocks: list[Block]) -> bool:
+        """asyncio.gather lets the other branches go on after an error. They must not ship what the handler refunds."""
+        if caller not in self.unaware:
+            return False
+        await let_results_arrive()
+        return any(it.has_ended for it in blocks)
+
+
+class Block:
+    """A Job.cancellable(). contextlib.contextmanager would fail on an error that is a frozen dataclass."""
+
+    has_ended = False
+
+    def __init__(self, owner: object) -> None:
+        self.owner = owner
+
+    def __enter__(self) -> None:
+        self._token = BLOCKS.set((*BLOCKS.get(), self))
+
+    def __exit__(self, *_: object) -> None:
+        self.has_ended = True
+        BLOCKS.reset(self._token)
+
+
+BLOCKS: ContextVar[tuple[Block, ...]] = ContextVar("pg_queen_cancellable", default=())
