@@ -154,6 +154,13 @@ groups:
           summary: "Retention has deleted events of queue {{ $labels.queue }} that group {{ $labels.consumer_group }} had not completed"
           description: "Repair what the group keeps, raise the option retention, and call queen.dismiss_problem()."
 
+      - alert: QueenSignalsWereNotRead
+        expr: max without (code) (queen:problems{code="unread_signals"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Jobs of queue {{ $labels.queue }} have ended without reading their signals"
+          description: "queen.list_problems() names them. Send again what still matters, and call queen.dismiss_problem()."
+
       - alert: QueenWorkHangs
         expr: |
           max without (code) (queen:problems{code="long_running"}) > 0

@@ -52,7 +52,7 @@ wait_reason says why a job waits, wait_detail explains it, and wait_until is whe
 - Retrying: retry_delay.
 - Waiting: needs_jobs, needs_dead_job, "signal" or "sleep"; then "due" or open_transaction.
 - Ready, whichever applies first: open_transaction, "paused", rolled_back, the option whose limit is reached, no_consumer, handler_blocked, handlers_off, handler_waiting, "next", higher_priority or in_line.
-- Running: "cancelling" or "replacing" if it will not be delivered again, session_ended if its session is gone, or else none.';
+- Running: "cancelling" or "replacing" if it will not be delivered again, session_ended if its session is gone, or else none. A cancelled job that cleans up is "cancelling", also while it waits.';
 
 CREATE FUNCTION queen.get_job(queue text, message_id uuid)
 RETURNS SETOF queen.job LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_get_job';

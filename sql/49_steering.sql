@@ -6,11 +6,11 @@ COMMENT ON FUNCTION queen.cancel_job(text, uuid, boolean) IS
 'Cancels a job in any state, frees its dedup_key, and deletes its dead letter. It returns:
 
 - "cancelled": the job is gone once you commit.
-- "cancelling": a worker or another open transaction holds it. It will not be delivered again.
+- "cancelling": a worker or another open transaction holds it, and it will not be delivered again; or it has asked to clean up, and runs once more for that.
 - "finished": it has already ended.
 - "absent": queen.get_job does not find it.
 
-"force" revokes the lease at once, unless an open transaction holds the job or its dedup_key. The call never waits for a worker, but waits up to queen.flush_timeout (QN002) for a transaction that is adding, firing, dead-lettering or cancelling the job. An unknown queue raises 42704, and a log queue 42809.';
+"force" skips that cleanup. It also revokes the lease at once, unless an open transaction holds the job or its dedup_key. The call never waits for a worker, but waits up to queen.flush_timeout (QN002) for a transaction that is adding, firing, dead-lettering or cancelling the job. An unknown queue raises 42704, and a log queue 42809.';
 
 CREATE FUNCTION queen.cancel_jobs(queue text, state text DEFAULT queen.optional(NULL::text), key text DEFAULT queen.optional(NULL::text),
 	containing jsonb DEFAULT queen.optional(NULL::jsonb),

@@ -581,6 +581,7 @@ tests:
       - {series: 'queen_problem_open{queue="f", code="restarted_jobs", severity="warning"}', values: '1x20 0x20'}
       - {series: 'queen_problem_open{queue="c", code="paused", severity="notice"}', values: '1x40'}
       - {series: 'queen_problem_open{queue="d", consumer_group="billing", code="unread_deleted", severity="warning"}', values: '1x20 0x20'}
+      - {series: 'queen_problem_open{queue="g", code="unread_signals", severity="warning"}', values: '1x20 0x20'}
     promql_expr_test:
       - expr: *firing
         eval_time: 20m
@@ -590,4 +591,5 @@ tests:
           - {labels: '{alertname="QueenJobsKeepRestarting"}', value: 1}
           - {labels: '{alertname="QueenPausedWorkPilesUp"}', value: 1}
           - {labels: '{alertname="QueenUnreadEventsWereDeleted"}', value: 1}
+          - {labels: '{alertname="QueenSignalsWereNotRead"}', value: 1}
       - {expr: *firing, eval_time: 24m, exp_samples: []}

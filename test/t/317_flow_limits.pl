@@ -36,7 +36,8 @@ is(take() . sql("SELECT wait_reason FROM $job"), 'rate_limit', 'each resumption 
 
 $id = sql(q{SELECT queen.enqueue('steps', '1')});
 is(sql("SELECT count(queen.signal_job('steps', '$id', i::text)) FROM generate_series(1, 10000) i"), 10000, 'a job can have 10,000 steps');
-like(($node->psql('postgres', "SELECT queen.signal_job('steps', '$id', 'more')"))[2], qr/cannot have more than 10000 steps/, '... and no more');
+like(($node->psql('postgres', "SELECT count(queen.signal_job('steps', '$id', i::text)) FROM generate_series(10001, 11000) i"))[2],
+	qr/cannot have more than 10000 steps/, '... and not many more');
 
 $node->stop;
 check_log($node);

@@ -89,7 +89,8 @@ FlowCard::add_step(Data &rows, const Row &step, std::set<std::string> &failed) c
 	const bool is_failure = step["kind"].view() == "failure";
 	const std::string name = step["step"].text();
 	/* later failures are listed as NAME#2, and are forgotten with the first */
-	const bool can_forget = is_failure && job.state == "dead" && !failed.contains(name.substr(0, name.rfind('#')));
+	const bool can_forget =
+		state == "failed" && job.state == "dead" && !failed.contains(name.substr(0, name.rfind('#')));
 	const bool has_losses = step["ended"].integer() > step["completed"].integer();
 
 	if (can_forget)
@@ -100,9 +101,9 @@ FlowCard::add_step(Data &rows, const Row &step, std::set<std::string> &failed) c
 		 {"state", is_late				  ? "timed out"
 				   : state == "timed_out" ? "ended"
 										  : state},
-		 {"tone", state == "waiting" || state == "pending" ? state
-				  : is_late || has_losses || is_failure	   ? "warning"
-														   : "ok"},
+		 {"tone", state == "waiting" || state == "pending"						? state
+				  : is_late || has_losses || is_failure || state == "cancelled" ? "warning"
+																				: "ok"},
 		 {"url", has_jobs ? Data(request.url.with("step", name).with("jobs_after", {})) : Data()},
 		 {"progress", has_jobs ? progress_of_step(step) : Data()},
 		 {"signal", signal_for_step(request, job.queue, job.id, step)},
