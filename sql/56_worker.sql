@@ -22,7 +22,7 @@ Arguments:
   consumer_groups: a group for each log, and null for each work queue
   slots: the maximum number of deliveries, 0 to 10000
   reports: outcomes and heartbeats
-  options: further arguments, such as batch_size';
+  options: further arguments, such as batch_size, or "test" for a test helper';
 
 CREATE PROCEDURE queen.worker_wait(worker uuid, queues text[], consumer_groups text[] DEFAULT NULL, slots integer DEFAULT 0,
 	reports json DEFAULT NULL, timeout interval DEFAULT '30s', options jsonb DEFAULT NULL, INOUT result json DEFAULT NULL)

@@ -367,7 +367,7 @@ FROM (
 	SELECT 'dropped_ids', last_value, is_called, (SELECT max(dropped_id) FROM queen.log_dropped) FROM queen.dropped_ids
 	UNION ALL
 	-- each value stands for 65536 orders
-	SELECT 'message_orders', last_value, is_called, (SELECT max(enqueue_order % (1::bigint << 62)) FROM queen.messages) - 65535 * is_called::int FROM queen.message_orders) s
+	SELECT 'message_orders', last_value, is_called, (SELECT max(enqueue_order % (1::bigint << 62)) FROM queen.messages WHERE enqueue_order < 3::bigint << 61) - 65535 * is_called::int FROM queen.message_orders) s
 WHERE s.used > s.last_value - (NOT s.is_called)::int;
 END
 $$;

@@ -225,7 +225,8 @@ def values_of(option_type: str, low: int, high: int) -> str:
             "integer": f"{low} to {high}", "codec": f"`none`, `zstd`, `zstd:{low}` to `zstd:{high}`",
             "boolean": "`true`, `false`", "on_duplicate": "`drop`, `error`", "limit": f"`off`, or {low} to {high}",
             "deliveries": f"`unlimited`, or {low} to {high}",
-            "expiry_end": "`delete`, `dead`", "dedup_end": "`delivered`, `done`, `window`"}[option_type]
+            "expiry_end": "`delete`, `dead`", "rate_unit": "`deliveries`, `jobs`",
+            "dedup_end": "`delivered`, `done`, `window`"}[option_type]
 
 
 def options_text(kind: str) -> str:

@@ -10,8 +10,11 @@
 #include "consumer/list_wait.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
+#include "log/push/flush.h"
 #include "message/failed_deliveries.h"
+#include "server/calls/sql_call.h"
 #include "server/transactions/subtransaction.h"
+#include "server/transactions/test_mode.h"
 
 namespace queen
 {
@@ -204,6 +207,22 @@ commits_first(const WorkerTake *take)
 	return take->deliveries.lessee->take != 0 && !IsTransactionBlock();
 }
 
+/* Write this transaction's pushes to the member's log, and subscribe its group if that is missing. */
+void
+prepare_log_for_test(const SetMember *member)
+{
+	QueueRow queue;
+	GroupRow group;
+
+	flush_pushes_for_test(member->tenant, member->queue);
+	if (!queue_find(member->tenant, member->queue, &queue) || queue.kind != QueueKind::log ||
+		group_find(queue.queue_id, member->group, &group))
+		return;
+	lock_log_for_test(member->tenant, member->queue);
+	(void) sql_call("SELECT queen.subscribe($1, $2)",
+					{{TEXTOID, name_datum(member->queue)}, {TEXTOID, name_datum(member->group)}});
+}
+
 } // namespace
 
 void
@@ -233,6 +252,21 @@ worker_take(WorkerTake *take)
 	if (take->reported.queues.count > 0)
 		take->set->until = 0;
 	take->reported = {};
+}
+
+void
+worker_take_for_test(WorkerTake *take)
+{
+	for (SetMember &member : take->set->members)
+	{
+		if (member.wanted != WantedKind::work && member.problem != MemberProblem::denied)
+			prepare_log_for_test(&member);
+		member.known = Known::nothing;
+	}
+	take->set->until = 0;
+	/* the queues' turns are in shared memory */
+	take->in_order = true;
+	with_test_mode(true, [&] { worker_take(take); });
 }
 
 } // namespace queen

@@ -40,6 +40,9 @@ struct WorkerTake : Laps
 /* Fill the slots, and take ahead. */
 void worker_take(WorkerTake *take);
 
+/* The same for a test, which also gets what its transaction has pushed. Waits for other tests of the same logs. */
+void worker_take_for_test(WorkerTake *take);
+
 /* Is another take likely to find something? */
 inline bool
 worker_take_left_more(const WorkerTake *take)

@@ -51,6 +51,7 @@ enum Option : int
 	option_normalized,
 	option_limits,
 	option_ahead,
+	option_test,
 	option_seen, /* this and the following ones are only for worker_wait */
 	option_pace_ms,
 	option_may_block,
@@ -60,11 +61,12 @@ enum Option : int
 };
 
 constexpr JsonField option_fields[option_count] = {
-	{"backend_pid", INT8OID}, {"state", TEXTOID},	  {"wake", BOOLOID},	   {"unanswered", JSONBOID},
-	{"witness", TEXTOID},	  {"take", INT8OID},	  {"batch_size", INT4OID}, {"max_messages", INT4OID},
-	{"in_order", BOOLOID},	  {"any_kind", BOOLOID},  {"inline", BOOLOID},	   {"bare_type", BOOLOID},
-	{"normalized", BOOLOID},  {"limits", JSONBOID},	  {"ahead", INT4OID},	   {"seen", INT8OID},
-	{"pace_ms", INT4OID},	  {"may_block", BOOLOID}, {"look", BOOLOID},	   {"burst", BOOLOID}};
+	{"backend_pid", INT8OID}, {"state", TEXTOID},	 {"wake", BOOLOID},		  {"unanswered", JSONBOID},
+	{"witness", TEXTOID},	  {"take", INT8OID},	 {"batch_size", INT4OID}, {"max_messages", INT4OID},
+	{"in_order", BOOLOID},	  {"any_kind", BOOLOID}, {"inline", BOOLOID},	  {"bare_type", BOOLOID},
+	{"normalized", BOOLOID},  {"limits", JSONBOID},	 {"ahead", INT4OID},	  {"test", BOOLOID},
+	{"seen", INT8OID},		  {"pace_ms", INT4OID},	 {"may_block", BOOLOID},  {"look", BOOLOID},
+	{"burst", BOOLOID}};
 
 /* A wait that keeps something from going on lasts only this long: a pooler's other clients, or a declaration. */
 constexpr int64 short_wait = USECS_PER_SEC;
@@ -227,6 +229,8 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int opt
 
 	take->slots = count_argument(fcinfo, arg_slots, "slots", 0, max_dequeue_messages);
 	begin(call, fcinfo, options_argno, options);
+	if (flag_option(call, option_test) && !PG_ARGISNULL(0))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("option \"test\" needs a null worker")));
 	take->ahead = number_option(call, option_ahead, 0, max_dequeue_messages, 0);
 	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
 	take->limits.read(json_field_jsonb(call->options[option_limits]),
@@ -524,7 +528,10 @@ queen_worker_take(PG_FUNCTION_ARGS)
 	/* a test helper stops when it gets nothing */
 	if (PG_ARGISNULL(0))
 		fan_in_settle();
-	worker_take(&call.take);
+	if (flag_option(&call, option_test))
+		worker_take_for_test(&call.take);
+	else
+		worker_take(&call.take);
 	finish_take(&call);
 	return finish(&call);
 }

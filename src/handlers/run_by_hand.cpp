@@ -8,6 +8,7 @@
 #include "handlers/call.h"
 #include "handlers/round.h"
 #include "handlers/watchdog.h"
+#include "log/push/flush.h"
 #include "log/push/push_buffer.h"
 #include "server/calls/call_site.h"
 #include "server/calls/json_fields.h"
@@ -17,6 +18,7 @@
 #include "server/processes/handler_slots.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
+#include "server/transactions/test_mode.h"
 #include "workqueue/flows/fan_in.h"
 
 namespace queen
@@ -132,6 +134,8 @@ run_until_idle(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 		for (HandlerRun &run : runs)
 		{
 			CHECK_FOR_INTERRUPTS();
+			if (test_mode.is_on && run.row.is_of_log())
+				flush_pushes_for_test(&run.row.tenant, name_from_cstring(run.row.queue));
 			more |= handler_rounds(&run) == RoundEnd::more;
 		}
 		after = background_work(runs, scratch);
@@ -157,12 +161,10 @@ warn_of_pending_pushes(const LocalArray<HandlerRun> &runs)
 		if (std::any_of(partitions, partitions + count, [&](const BufferedPartition *partition) {
 				return strcmp(name_to_cstring(partition->queue->name), run.row.queue) == 0;
 			}))
-			ereport(
-				WARNING,
-				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
-				 errmsg("what this transaction has pushed to queue \"%s\" was not handled", run.row.queue),
-				 errhint(
-					 "A push reaches its log at the commit. Commit first, or call the handler's function yourself.")));
+			ereport(WARNING,
+					(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
+					 errmsg("what this transaction has pushed to queue \"%s\" was not handled", run.row.queue),
+					 errhint("A push reaches its log at the commit. Commit first, or test in a transaction block.")));
 }
 
 void
@@ -194,6 +196,8 @@ queen_run_handlers(PG_FUNCTION_ARGS)
 	const auto *call = (const CallContext *) fcinfo->context;
 	const bool commits = call != nullptr && IsA(call, CallContext) && !call->atomic && !IsSubTransaction() &&
 						 (MyXactFlags & XACT_FLAGS_PIPELINING) == 0;
+	/* pgTAP runs each test function in a subtransaction */
+	const bool is_test = IsTransactionBlock() || IsSubTransaction();
 	TupleDesc type = result_row_type(fcinfo);
 	NullableDatum max_time;
 
@@ -210,9 +214,10 @@ queen_run_handlers(PG_FUNCTION_ARGS)
 
 	if (SPI_connect_ext(commits ? SPI_OPT_NONATOMIC : 0) != SPI_OK_CONNECT)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
-	run_exclusively(runs, deadline);
+	with_test_mode(is_test, [&] { run_exclusively(runs, deadline); });
 	SPI_finish();
-	warn_of_pending_pushes(runs);
+	if (!is_test)
+		warn_of_pending_pushes(runs);
 
 	int64 handled = 0;
 	int64 failed = 0;

@@ -16,6 +16,7 @@
 #include "workqueue/rows/leases.h"
 #include "workqueue/steps/link_rows.h"
 #include "workqueue/steps/step_names.h"
+#include "workqueue/take/side_line.h"
 
 namespace queen
 {
@@ -144,6 +145,12 @@ wait_for_consumer(const QueueRow *queue)
 	return {"handler_waiting", "The queue's handler waits for a process."};
 }
 
+LimitHold
+limit_of_job(WaitSurvey *look, const Job *job)
+{
+	return limit_holding(&look->limits, job->row.key_hash, job_is_past_rates(&look->reader->queue, &job->row));
+}
+
 void
 look_at_queue(WaitSurvey *look)
 {
@@ -160,7 +167,7 @@ look_at_queue(WaitSurvey *look)
 	while (!look->has_first && job_walk_next(&walk, &job))
 	{
 		look->has_first = !job.held && (job.rollbacks == 0 || job.run_at <= reader->now) &&
-						  limit_holding(&look->limits, job.row.key_hash).option == nullptr;
+						  limit_of_job(look, &job).option == nullptr;
 		look->first_id = job.id;
 		look->first_priority = job.priority;
 	}
@@ -182,7 +189,7 @@ wait_of_ready(WaitSurvey *look, const Job *job, const Session *holder)
 	if (!look->is_known)
 		look_at_queue(look);
 
-	const LimitHold hold = limit_holding(&look->limits, job->row.key_hash);
+	const LimitHold hold = limit_of_job(look, job);
 
 	if (hold.option != nullptr)
 		return wait_for_limit(&hold);

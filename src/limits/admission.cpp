@@ -11,6 +11,7 @@
 #include "server/memory/kept_array.h"
 #include "server/tables/relations.h"
 #include "server/transactions/locks.h"
+#include "server/transactions/test_mode.h"
 #include "wakeup/gates.h"
 
 namespace queen
@@ -340,7 +341,8 @@ end_charge(Admission *admission, int64 delivered)
 	const int64 undelivered = admission->messages - delivered;
 	Deliveries *deliveries = &admission->deliveries;
 
-	if (admission->messages > 1 || undelivered > 0)
+	/* what was not counted must not be refunded */
+	if (charge.serial != 0 && (admission->messages > 1 || undelivered > 0))
 		find_scope(admission->scope,
 				   [&](Ledger &data, Scope &scope) { ledger::settle(data, scope, charge, undelivered); });
 	if (undelivered > 0)
@@ -392,6 +394,7 @@ admission_open(Admission *admission, const QueueRow *queue, int64 group_id, Read
 	admission_open_to_look(admission, queue, group_id, read_leases);
 	admission->asker.owner = MyProcPid;
 	admission->asker.changes_overrides = overrides_are_changed();
+	admission->asker.ignores_rates = test_mode.is_on;
 	if (!admission->limited)
 		return;
 	if (shared_ledger == nullptr)

@@ -63,12 +63,14 @@ standing_of(Admission *admission, int64 key, const ledger::Limit &limit, ledger:
 }
 
 LimitHold
-hold_of(Admission *admission, int64 key)
+hold_of(Admission *admission, int64 key, bool ignores_rates)
 {
 	const ledger::Override own = admission_override(admission, key);
-	const ledger::Limit limit = ledger::with_override(admission->limits.of(key), own);
 	const ledger::Now now = ledger_now();
+	ledger::Limit limit = ledger::with_override(admission->limits.of(key), own);
 
+	if (ignores_rates)
+		limit.rate = 0;
 	if (limit.held)
 		return {limit_name(Refusal::key_held), 0, 0, DT_NOEND, true, true};
 
@@ -95,21 +97,21 @@ limit_look_open(LimitLook *look, const QueueRow *queue, ReadLeases read_leases)
 {
 	Assert(queue->kind == QueueKind::work);
 	admission_open_to_look(&look->admission, queue, 0, read_leases);
-	look->queue_known = false;
+	look->queue_known[0] = look->queue_known[1] = false;
 }
 
 LimitHold
-limit_holding(LimitLook *look, int64 key)
+limit_holding(LimitLook *look, int64 key, bool ignores_rates)
 {
 	if (!look->admission.limited)
 		return {};
 	if (key != ledger::no_key)
-		if (const LimitHold hold = hold_of(&look->admission, key); hold.option != nullptr)
+		if (const LimitHold hold = hold_of(&look->admission, key, ignores_rates); hold.option != nullptr)
 			return hold;
-	if (!look->queue_known)
-		look->of_queue = hold_of(&look->admission, ledger::no_key);
-	look->queue_known = true;
-	return look->of_queue;
+	if (!look->queue_known[ignores_rates])
+		look->of_queue[ignores_rates] = hold_of(&look->admission, ledger::no_key, ignores_rates);
+	look->queue_known[ignores_rates] = true;
+	return look->of_queue[ignores_rates];
 }
 
 int64

@@ -26,8 +26,8 @@ struct LimitHold
 struct LimitLook
 {
 	Admission admission;
-	bool queue_known;
-	LimitHold of_queue;
+	bool queue_known[2]; /* by ignores_rates */
+	LimitHold of_queue[2];
 };
 
 /* read_leases is read_work_leases. */
@@ -37,7 +37,7 @@ void limit_look_open(LimitLook *look, const QueueRow *queue, ReadLeases read_lea
  * The limit that would refuse a message with this key_hash (0: it has no key). The key's limits are named before the
  * queue's, which are read only once. Costs nothing if the queue has no limits.
  */
-LimitHold limit_holding(LimitLook *look, int64 key);
+LimitHold limit_holding(LimitLook *look, int64 key, bool ignores_rates);
 
 /* How many more deliveries this limit allows a key, or with no_key the queue or group. After admission_open_to_look. */
 int64 limit_room(Admission *admission, int64 key, const ledger::Limit &limit);

@@ -37,11 +37,13 @@ enum class Type
 	on_duplicate,
 	dedup_end,
 	expiry_end,
+	rate_unit,
 };
 
 constexpr const char *on_duplicates[] = {"drop", "error"};
 constexpr const char *dedup_ends[] = {"delivered", "done", "window"};
 constexpr const char *expiry_ends[] = {"delete", "dead"};
+constexpr const char *rate_units[] = {"deliveries", "jobs"};
 
 constexpr int in_jsonb = -1;
 
@@ -250,6 +252,8 @@ parse(const Option &option, const JsonbValue *value)
 			return word_option(option.name, value, dedup_ends);
 		case Type::expiry_end:
 			return word_option(option.name, value, expiry_ends);
+		case Type::rate_unit:
+			return word_option(option.name, value, rate_units);
 		case Type::integer:
 		case Type::limit:
 			return integer_option(option.name, value, (int32) option.least, (int32) option.most);
@@ -283,6 +287,8 @@ to_json(const Option &option, int64 value)
 			return json_string(dedup_ends[(uint64) value % lengthof(dedup_ends)]);
 		case Type::expiry_end:
 			return json_string(expiry_ends[value != 0]);
+		case Type::rate_unit:
+			return json_string(rate_units[value != 0]);
 		case Type::integer:
 		case Type::limit:
 			return psprintf("%d", (int) value);

@@ -57,6 +57,12 @@ enum class OnExpiry
 	dead,
 };
 
+enum class RateCounts
+{
+	deliveries,
+	jobs,
+};
+
 /* The types of options, as the code sees them. */
 namespace option_type
 {
@@ -71,6 +77,7 @@ using boolean = bool;
 using on_duplicate = OnDuplicate;
 using dedup_end = DedupUntil;
 using expiry_end = OnExpiry;
+using rate_unit = RateCounts;
 } // namespace option_type
 
 /* The options in force, in the order of the reference. */

@@ -53,6 +53,8 @@ OPTION(rate_limit_per_key, work, limit, option_off, 1, 1000000000, in_jsonb,
 	   "messages of one key delivered within any rate_interval_per_key")
 OPTION(rate_interval_per_key, work, duration, USECS_PER_SEC, USECS_PER_SEC / 100, 31 * USECS_PER_DAY, in_jsonb,
 	   "the interval of rate_limit_per_key")
+OPTION(rate_counts, work, rate_unit, RateCounts::deliveries, 0, 1, in_jsonb,
+	   "what rate_limit and rate_limit_per_key count. With jobs, they neither count nor delay a job after its first delivery")
 OPTION(dedup_until, work, dedup_end, DedupUntil::done, 0, 2, in_jsonb,
 	   "a dedup_key rejects duplicates until its message is first delivered, until it is done, or for dedup_window")
 OPTION(dedup_window, both, duration, 5 * USECS_PER_MINUTE, 0, max_dedup_window, 6,

@@ -376,6 +376,7 @@ struct Asker
 	Question overrides = {};
 	NextOverride next_override = {}; /* its answer */
 	bool changes_overrides = false;	 /* its transaction does, so it shares nothing that follows from them */
+	bool ignores_rates = false;		 /* they neither refuse nor count its deliveries */
 };
 
 struct Verdict

@@ -61,8 +61,9 @@ verdict_of(Ledger &ledger, Scope &scope, const Asker &asker, Int key, const Pin 
 
 	const Verdict verdict = permit_verdict(ledger, scope, asker, key, limit.in_flight, pin, now);
 
-	return verdict.allows() && messages != nullptr ? rate_verdict(ledger, scope, asker, key, limit, messages, now)
-												   : verdict;
+	if (!verdict.allows() || messages == nullptr || asker.ignores_rates)
+		return verdict;
+	return rate_verdict(ledger, scope, asker, key, limit, messages, now);
 }
 
 /* The limits of the scope, and then those of the key. */
@@ -111,7 +112,7 @@ admit(Ledger &ledger, Scope &scope, Asker &asker, Pin &pin, Charge &charge, Int 
 	(void) find_limit(ledger, scope, asker, pin.key, &limit);
 
 	const Int key = limit.rate > 0 ? pin.key : no_key;
-	const bool charged = key != no_key || scope.limits.total.rate > 0;
+	const bool charged = !asker.ignores_rates && (key != no_key || scope.limits.total.rate > 0);
 
 	if (charged && scope.entries[use_unstored] >= least_unstored && !has_room(ledger, scope, use_unstored))
 		return {Refusal::none, never, {Question::store}};

@@ -8,6 +8,7 @@
 
 #include "log/catalog/partitions.h"
 #include "log/pop/claim.h"
+#include "server/transactions/test_mode.h"
 
 namespace queen
 {
@@ -66,7 +67,9 @@ each_candidate(int64 log_id, const Name *partition, int64 first, Visit visit)
 
 		UnregisterSnapshot(snapshot);
 		if (any && (first < least || first > greatest + 1))
-			first = (int64) pg_prng_uint64_range(&pg_global_prng_state, (uint64) least, (uint64) greatest);
+			first = test_mode.is_on
+						? least
+						: (int64) pg_prng_uint64_range(&pg_global_prng_state, (uint64) least, (uint64) greatest);
 		if (any && each_candidate_between(&partitions, log_id, first, greatest, visit))
 			each_candidate_between(&partitions, log_id, least, first - 1, visit);
 	}

@@ -17,6 +17,7 @@
 #include "server/memory/local_cache.h"
 #include "server/processes/agenda.h"
 #include "server/settings.h"
+#include "server/transactions/test_mode.h"
 #include "wakeup/notify_queue.h"
 
 namespace queen
@@ -159,8 +160,9 @@ serve_by_walk(Serving *serving)
 	/* some tens of milliseconds; the next call goes on from there */
 	constexpr int max_passed = 10000;
 	WalkPlaces unused = {};
-	WalkPlaces *places =
-		serving->limits->partition == nullptr ? &walk_places.enter(serving->request->group->group_id) : &unused;
+	WalkPlaces *places = serving->limits->partition == nullptr && !test_mode.is_on
+							 ? &walk_places.enter(serving->request->group->group_id)
+							 : &unused;
 
 	serving->has_passed = false;
 	if (!std::exchange(places->retries_wait, false))
@@ -498,7 +500,8 @@ group_ring(const QueueRow *queue, const GroupRow *group, ServedRing *served, Fal
 	hot::Deferral deferral;
 
 	*why = Fallback::count;
-	if (!hotlist_exists())
+	/* a ring learns of a test's pushes only at the commit */
+	if (!hotlist_exists() || test_mode.is_on)
 		return false;
 	if (!setting_hotlist)
 	{

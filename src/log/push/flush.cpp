@@ -15,6 +15,7 @@
 #include "log/segments/tail_lock.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
+#include "server/transactions/locks.h"
 #include "server/transactions/timed_wait.h"
 
 namespace queen
@@ -23,19 +24,19 @@ namespace queen
 namespace
 {
 
-/* Remove partitions of tables that this transaction has dropped since the push. Returns how many are left. */
+/* Remove partitions of other queues than only, and of tables that this transaction has dropped. Returns how many are left. */
 int
-drop_void(BufferedPartition **sorted, int count)
+drop_void(BufferedPartition **sorted, int count, const BufferedQueue *only)
 {
 	int left = 0;
 
 	for (int i = 0; i < count; i++)
-		if (!install_was_dropped(sorted[i]->queue->install_id))
+		if ((only == nullptr || sorted[i]->queue == only) && !install_was_dropped(sorted[i]->queue->install_id))
 			sorted[left++] = sorted[i];
 	return left;
 }
 
-/* Was the frame pushed before this transaction dropped its queue? */
+/* Was the frame pushed before this transaction dropped its queue, or has a test written it? */
 bool
 is_void(const BufferedPartition *partition, uint64 number)
 {
@@ -194,7 +195,7 @@ flush_file(BufferedPartition **sorted, int count, FrameFile *file, bool preparin
 }
 
 void
-write_all(bool preparing)
+write_frames(BufferedQueue *only, bool preparing)
 {
 	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "queen flush", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(context);
@@ -205,13 +206,16 @@ write_all(bool preparing)
 	/* TOAST needs an active snapshot */
 	PushActiveSnapshot(GetLatestSnapshot());
 	sorted = push_buffer_sorted(&count);
-	count = drop_void(sorted, count);
+	count = drop_void(sorted, count, only);
 	file = push_buffer_file();
 	if (count > 0 && file != nullptr)
 		flush_file(sorted, count, file, preparing);
 	else if (count > 0)
 		flush_memory(sorted, count, preparing);
-	push_buffer_close();
+	if (only != nullptr)
+		push_buffer_skip(only);
+	else
+		push_buffer_close();
 	/* make the rows visible to later reads in this transaction */
 	CommandCounterIncrement();
 	PopActiveSnapshot();
@@ -221,6 +225,17 @@ write_all(bool preparing)
 
 /* Stays set after PRE_PREPARE, so that pushes from other libraries' callbacks create no names either. */
 constinit bool being_prepared = false;
+
+/* Write the frames of one queue, or with null of all. */
+void
+write_in_time(BufferedQueue *only)
+{
+	/* Expected waits have their own errors. This limits the others, such as for a lock on an index. */
+	if (!within_flush_timeout([&] { write_frames(only, being_prepared); }))
+		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not acquire a lock to write pushed messages"),
+						errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout),
+						errhint("Try again.")));
+}
 
 void
 prepare()
@@ -267,11 +282,29 @@ flush_pushes()
 	/* Even an empty buffer may have an open file, after a rollback to a savepoint. */
 	if (push_buffer_count() == 0)
 		push_buffer_close();
-	/* Expected waits have their own errors. This limits the others, such as for a lock on an index. */
-	else if (!within_flush_timeout([] { write_all(being_prepared); }))
-		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not acquire a lock to write pushed messages"),
-						errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout),
-						errhint("Try again.")));
+	else
+		write_in_time(nullptr);
+}
+
+void
+lock_log_for_test(const pg_uuid_t *tenant, Name queue)
+{
+	const uint64 hash =
+		hash_bytes_extended((const unsigned char *) queue.data, queue.size, hash_bytes(tenant->data, UUID_LEN));
+
+	lock_wait(lock_tag(LockClass::test, hash), ExclusiveLock);
+}
+
+void
+flush_pushes_for_test(const pg_uuid_t *tenant, Name name)
+{
+	BufferedQueue *queue = push_buffer_find_queue(own_install_id(), tenant, name);
+
+	if (queue == nullptr || queue->void_below == push_buffer_count())
+		return;
+	/* our messages would be out of reach behind those of another test */
+	lock_log_for_test(tenant, name);
+	write_in_time(queue);
 }
 
 } // namespace queen

@@ -4,6 +4,7 @@
 #ifndef QUEEN_LOG_PUSH_FLUSH_H
 #define QUEEN_LOG_PUSH_FLUSH_H
 
+#include "server/calls/errors.h"
 #include "server/transactions/xact.h"
 
 namespace queen
@@ -14,6 +15,12 @@ extern const TransactionParticipant push_participant;
 
 /* Write the buffer now: new names, then keys, then segments. Raises. */
 void flush_pushes();
+
+/* Wait until no other transaction tests this log, and keep others waiting until ours ends. Raises. */
+void lock_log_for_test(const pg_uuid_t *tenant, Name queue);
+
+/* Write what has been pushed to one log, under that lock. A rollback to a savepoint puts it back into the buffer. Raises. */
+void flush_pushes_for_test(const pg_uuid_t *tenant, Name queue);
 
 } // namespace queen
 

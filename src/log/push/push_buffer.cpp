@@ -56,7 +56,7 @@ struct Savepoint
 	FilePosition position; /* where the file ended then; known once these frames are in the file */
 };
 
-/* Restores a dropped queue's void_below if the subtransaction rolls back. */
+/* Restores a queue's void_below if the subtransaction rolls back. */
 struct VoidRecord
 {
 	VoidRecord *previous;
@@ -201,16 +201,29 @@ is_queue(const BufferedQueue *queue, Oid install_id, const pg_uuid_t *tenant, Na
 		   same_name(queue->name, name);
 }
 
-QueueEntry *
-find_queue(Oid install_id, const pg_uuid_t *tenant, Name name)
+uint32
+hash_queue(Oid install_id, const pg_uuid_t *tenant, Name name)
 {
-	const uint32 scope = hash_combine(install_id, hash_bytes(tenant->data, UUID_LEN));
-	const uint32 hash = hash_name(scope, name);
-	QueueEntry *made;
+	return hash_name(hash_combine(install_id, hash_bytes(tenant->data, UUID_LEN)), name);
+}
 
+QueueEntry *
+look_for_queue(uint32 hash, Oid install_id, const pg_uuid_t *tenant, Name name)
+{
 	for (NameEntry *entry = name_chain(&buffer.queues, hash); entry != nullptr; entry = entry->next)
 		if (entry->hash == hash && is_queue(&((QueueEntry *) entry)->queue, install_id, tenant, name))
 			return (QueueEntry *) entry;
+	return nullptr;
+}
+
+QueueEntry *
+find_queue(Oid install_id, const pg_uuid_t *tenant, Name name)
+{
+	const uint32 hash = hash_queue(install_id, tenant, name);
+	QueueEntry *made;
+
+	if (QueueEntry *found = look_for_queue(hash, install_id, tenant, name))
+		return found;
 	name_table_room(&buffer.queues);
 	made = (QueueEntry *) make_entry(sizeof(QueueEntry), &name);
 	made->queue = {install_id, *tenant, name};
@@ -452,23 +465,34 @@ push_buffer_add_frame(BufferedPartition *partition, const core::Frame *given, co
 		spill();
 }
 
+BufferedQueue *
+push_buffer_find_queue(Oid install_id, const pg_uuid_t *tenant, Name name)
+{
+	QueueEntry *found = look_for_queue(hash_queue(install_id, tenant, name), install_id, tenant, name);
+
+	return found != nullptr ? &found->queue : nullptr;
+}
+
+void
+push_buffer_skip(BufferedQueue *queue)
+{
+	auto *record = (VoidRecord *) MemoryContextAlloc(buffer_context, sizeof(VoidRecord));
+
+	*record = {buffer.voided, queue, queue->void_below, GetCurrentSubTransactionId()};
+	buffer.voided = record;
+	queue->void_below = buffer.count;
+}
+
 void
 push_buffer_void(const pg_uuid_t *tenant, Name name)
 {
-	const SubTransactionId id = GetCurrentSubTransactionId();
-
 	for (uint32 i = 0; i < buffer.queues.size; i++)
 		for (NameEntry *entry = buffer.queues.buckets[i]; entry != nullptr; entry = entry->next)
 		{
 			BufferedQueue *queue = &((QueueEntry *) entry)->queue;
-			VoidRecord *record;
 
-			if (!is_queue(queue, queue->install_id, tenant, name))
-				continue;
-			record = (VoidRecord *) MemoryContextAlloc(buffer_context, sizeof(VoidRecord));
-			*record = {buffer.voided, queue, queue->void_below, id};
-			buffer.voided = record;
-			queue->void_below = buffer.count;
+			if (is_queue(queue, queue->install_id, tenant, name))
+				push_buffer_skip(queue);
 		}
 	/* some of the keys are void now, and it is safe to forget all */
 	forget_keys(0);

@@ -27,7 +27,7 @@ struct BufferedQueue
 	bool record_producer; /* these two options are as of the last push_target */
 	bool encrypted;
 	bool begins_encrypted; /* it is yet to be created, and has got an encrypted message */
-	uint64 void_below;	   /* frames with a smaller number were pushed before this transaction dropped the queue */
+	uint64 void_below;	   /* earlier frames were pushed before this transaction dropped the queue, or are written */
 	uint32 hash;		   /* of the install_id, the tenant and the name */
 	bool is_captured;	   /* a capture has pushed to it; see push_target_of_capture */
 };
@@ -89,6 +89,12 @@ uint64 push_buffer_keyed();
 
 /* This transaction drops or purges the queue: what was pushed to it is void, unless that is rolled back. May raise. */
 void push_buffer_void(const pg_uuid_t *tenant, Name queue);
+
+/* The queue's entry, or null. */
+BufferedQueue *push_buffer_find_queue(Oid install_id, const pg_uuid_t *tenant, Name queue);
+
+/* Later flushes skip the frames that the queue has now, unless this is rolled back. May raise. */
+void push_buffer_skip(BufferedQueue *queue);
 
 /* Frames in the buffer, in memory and in the file, void ones included. */
 uint64 push_buffer_count();

@@ -29,6 +29,7 @@ enum class LockClass : uint16
 	job_key = 0x516C,	   /* a hash of a job's dedup_key, while its job and its row are being locked */
 	handlers = 0x516E,	   /* a hash of a queue's name, while its handlers are changed */
 	replay = 0x5172,	   /* a log queue, to keep seeks and redrives apart */
+	test = 0x5173,		   /* a hash of a log's name, while a test has uncommitted messages or groups there */
 };
 
 inline LOCKTAG

@@ -10,6 +10,8 @@
  */
 #include "server/transactions/xact.h"
 
+#include "server/transactions/test_mode.h"
+
 namespace queen
 {
 
@@ -54,6 +56,8 @@ end_all(bool committed)
 {
 	touched = false;
 	flushing = false;
+	test_mode.was_on = false;
+	test_mode.rollbacks += !committed;
 	call_all(&TransactionParticipant::ended, committed);
 }
 
@@ -128,7 +132,10 @@ queen_subxact_callback(SubXactEvent event, SubTransactionId self, SubTransaction
 	if (event == SUBXACT_EVENT_COMMIT_SUB)
 		call_all(&TransactionParticipant::sub_committed, self, parent);
 	else if (event == SUBXACT_EVENT_ABORT_SUB)
+	{
+		test_mode.rollbacks++;
 		call_all(&TransactionParticipant::sub_aborted, self);
+	}
 }
 }
 

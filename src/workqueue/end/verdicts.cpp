@@ -184,6 +184,8 @@ put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict, int6
 	{
 		/* it regains its position among the new messages only once, or it could keep them waiting forever */
 		row->in_flight = row->returns.regained && !verdict->keeps_place;
+		/* among the new messages, it would wait for a rate that has already counted it */
+		row->in_flight |= queue->options.rate_counts == RateCounts::jobs;
 		row->returns.requeued = row->returns.regained = true;
 		row->nulls[message_col_delivered_at] = row->nulls[message_col_last_error] = true;
 	}

@@ -8,7 +8,9 @@
 #include "message/failed_deliveries.h"
 #include "server/memory/local_cache.h"
 #include "server/settings.h"
+#include "server/transactions/test_mode.h"
 #include "workqueue/rows/retry_leads.h"
+#include "workqueue/take/side_line.h"
 
 namespace queen
 {
@@ -56,6 +58,8 @@ keeps_returning(const MessageRow *row)
 int32
 lead_of(const Take *take, const MessageRow *row)
 {
+	if (test_mode.is_on)
+		return keeps_returning(row) ? max_retry_lead : 0;
 	return retry_lead(take->messages.install_id, row,
 					  keeps_returning(row) ? max_retry_lead - pg_prng_bool(&pg_global_prng_state) : 0);
 }
@@ -68,7 +72,7 @@ must_yield(Take *take, const MessageRow *row, bool alone)
 	const int64 lacking = take->max_messages - take->taken.count;
 
 	if (!row->in_flight || is_first_retry(row) || take->yielded != Yielded::no || take->chosen != nullptr ||
-		lead_of(take, row) < max_retry_lead)
+		take->past_rate || lead_of(take, row) < max_retry_lead)
 		return false;
 	/* a job that needs a call of its own gets the next one, provided that this one leaves the lead low */
 	take->yield.jobs = alone ? lacking : Min((lacking + 1) / 2, max_retry_lead);
@@ -93,6 +97,8 @@ fairness_note_delivery(const Take *take, const MessageRow *row)
 {
 	const Oid install_id = take->messages.install_id;
 
+	if (test_mode.is_on)
+		return;
 	/* no new job was waiting, so the redeliveries before this one have passed none */
 	if (take->yielded == Yielded::in_vain)
 		retry_lead_add(install_id, row, -max_retry_lead);
@@ -117,11 +123,16 @@ choose_place_in_line(const Take *take, MessageRow *row)
 
 	Assert(row->in_flight && row->key_hash != 0);
 	/* rollbacks are counted under the job's order */
-	if (is_first_retry(row) || failed_delivery_message(install_id, row->log_id, row->order, false, &not_before) > 0)
+	if (failed_delivery_message(install_id, row->log_id, row->order, false, &not_before) > 0)
 		return;
-	if (lead_of(take, row) + cost <= max_retry_lead)
-		return retry_lead_add(install_id, row, cost);
-	row->order = keyed_orders + next_id(Sequence::message_orders);
+	if (job_is_past_rates(take->queue, row))
+		row->order = side_line_draw_order(row->key_hash);
+	else if (is_first_retry(row))
+		return;
+	else if (lead_of(take, row) + cost <= max_retry_lead)
+		return retry_lead_add(install_id, row, test_mode.is_on ? 0 : cost);
+	else
+		row->order = keyed_orders + next_id(Sequence::message_orders);
 	row->values[message_col_order] = Int64GetDatum(row->order);
 }
 

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "server/memory/local_cache.h"
+#include "server/transactions/test_mode.h"
 #include "workqueue/rows/key_marks.h"
 #include "workqueue/rows/keys.h"
 
@@ -106,11 +107,22 @@ local_cursor(const KeyRotation *rotation)
 	return cursors.enter(log_id)[lane_of(rotation)];
 }
 
+/* Each test begins with the first key. */
+std::int64_t &
+test_cursor(const KeyRotation *rotation)
+{
+	static constinit LocalCache<std::int64_t[priority_count], 64, uint32> cursors = {};
+
+	return cursors.enter(rotation->any.key.log_id, test_mode.rollbacks)[lane_of(rotation)];
+}
+
 template <typename Visit>
 void
 with_cursor(const KeyRotation *rotation, Visit visit)
 {
-	if (!with_keys(rotation, [&](Ledger &, Scope &scope) { visit(scope.lanes[lane_of(rotation)].cursor); }))
+	if (test_mode.is_on)
+		visit(test_cursor(rotation));
+	else if (!with_keys(rotation, [&](Ledger &, Scope &scope) { visit(scope.lanes[lane_of(rotation)].cursor); }))
 		visit(local_cursor(rotation));
 }
 
@@ -311,7 +323,9 @@ key_rotation_open(KeyRotation *rotation, MessageTable *messages, Admission *admi
 	if ((rotation->any.ticket.bottom || !rotation->any.marked) && key_after(rotation, no_key) == no_key)
 		return marked_scan_end(&rotation->any, core::mark_nothing);
 	rotation->has_keys = true;
-	rotation->by_index = !rotation->any.marked || scan_mark_has_lost_keys(&key) || !enter_ledger(rotation);
+	/* the ledger may have parked keys for their rates, which a test ignores */
+	rotation->by_index =
+		test_mode.is_on || !rotation->any.marked || scan_mark_has_lost_keys(&key) || !enter_ledger(rotation);
 	if (rotation->any.ticket.bottom)
 	{
 		audit(rotation);

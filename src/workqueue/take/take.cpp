@@ -9,8 +9,10 @@
 #include "queue/consumers.h"
 #include "queue/node.h"
 #include "server/memory/kept_memory.h"
+#include "server/transactions/test_mode.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/take/bulk.h"
+#include "workqueue/take/side_line.h"
 #include "workqueue/take/take_limits.h"
 #include "workqueue/take/take_scan.h"
 #include "workqueue/take/turns.h"
@@ -41,6 +43,9 @@ take_of_priority(Take *take, int16 priority, int64 patience = 0)
 	KeyRotation rotation;
 	DueRetries retries;
 
+	/* lots decide, so that neither the side line nor the keys can starve the other */
+	if (rates_count_jobs(take->queue) && (test_mode.is_on || pg_prng_bool(&pg_global_prng_state)))
+		side_line_take(take, priority);
 	if (is_done(take))
 		return 0;
 	turns_begin(take, &rotation, priority, patience);
@@ -52,6 +57,7 @@ take_of_priority(Take *take, int16 priority, int64 patience = 0)
 	retries_look_ahead(take, &retries);
 	turns_end(take, &rotation);
 	retries_end(&retries);
+	side_line_take(take, priority);
 	return rotation.vain;
 }
 
@@ -105,6 +111,29 @@ take_by_priority(Take *take)
 		take->taken.until = take->now;
 }
 
+/* If the call has ended at a rate of the queue that counts only new jobs, take the others. */
+void
+take_past_rate(Take *take)
+{
+	if (!take->at_limit || !only_new_jobs_are_refused(take))
+		return;
+	take->at_limit = false;
+	take->past_rate = true;
+	message_table_flush(&take->messages);
+	for (int16 priority = priority_high; priority >= priority_low && !is_done(take); priority--)
+	{
+		KeyRotation no_keys = {.any = {{.priority = priority}}};
+		DueRetries retries;
+
+		side_line_take(take, priority);
+		if (is_done(take))
+			break;
+		retries_begin(take, &retries, &no_keys);
+		retries_look_ahead(take, &retries);
+		retries_end(&retries);
+	}
+}
+
 void
 take_open(Take *take)
 {
@@ -120,7 +149,7 @@ take_close(Take *take)
 {
 	Assert(take->taken.count <= take->max_messages);
 	take->taken.passed = take->passed.since != DT_NOEND;
-	if (take->taken.passed)
+	if (take->taken.passed && !test_mode.is_on)
 		passed_by_note(&take->passed);
 	if (take->taken.count == 0)
 		look_again_at(take, admission_retry_at(&take->admission));
@@ -141,6 +170,7 @@ take_in_order(Take *take)
 	if (!limits_refuse(take))
 		take_passed_by(take);
 	take_by_priority(take);
+	take_past_rate(take);
 	take_last_resort(take);
 	take_close(take);
 }

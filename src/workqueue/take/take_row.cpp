@@ -72,7 +72,7 @@ needs_turn(const Take *take, const MessageRow *row)
 {
 	const KeyRotation *rotation = take->rotation;
 
-	return rotation != nullptr && (key_rotation_is_needed(rotation) || row->key_hash != 0);
+	return rotation != nullptr && !take->past_rate && (key_rotation_is_needed(rotation) || row->key_hash != 0);
 }
 
 /* Is the count of its rollbacks final? */
@@ -130,6 +130,17 @@ int64
 key_in(TupleTableSlot *slot)
 {
 	return slot_attisnull(slot, message_col_key_hash + 1) ? ledger::no_key : slot_int8(slot, message_col_key_hash);
+}
+
+/* A limit has refused the job. If it is due, it must not stay in the way of redeliveries that the limit lets pass. */
+RowOutcome
+refuse(Take *take, TupleTableSlot *slot, const MessageRow *row)
+{
+	if (!row->in_flight || take->at_limit ||
+		!(only_new_jobs_are_refused(take) || (take->past_rate && ++take->refusals > max_retries)))
+		return RowOutcome::refused;
+	take->set_aside++;
+	return line_up(take, slot);
 }
 
 } // namespace
@@ -190,8 +201,8 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return RowOutcome::queued;
 	if (take->look_only)
 	{
-		if (limits_refuse(take, before.key_hash))
-			return RowOutcome::refused;
+		if (limits_refuse_job(take, &before))
+			return refuse(take, slot, &before);
 		take->taken.count++;
 		return RowOutcome::left;
 	}
@@ -203,7 +214,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (keeps_rolling_back(take, &before, aborted, &not_before))
 	{
 		if (take->chosen == nullptr)
-			return limits_refuse(take, before.key_hash) ? RowOutcome::refused : pass_by(take, &before, not_before);
+			return limits_refuse_job(take, &before) ? refuse(take, slot, &before) : pass_by(take, &before, not_before);
 		alone = true;
 	}
 	if (alone && has_begun_batch(take))
@@ -211,7 +222,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (must_yield(take, &before, alone))
 		return RowOutcome::yields;
 	if (!limits_admit(take, &before))
-		return RowOutcome::refused;
+		return refuse(take, slot, &before);
 
 	record_timeout(&row);
 	row.tag = new_delivery_tag(take->worker, row.tag.unreported, deliveries + 1, limit);
@@ -276,7 +287,11 @@ line_up(Take *take, TupleTableSlot *slot)
 	MessageRow row = without_unstarted(before);
 
 	record_timeout(&row);
-	choose_place_in_line(take, &row);
+	/* a job without a key comes here only before its first delivery, and a READY one must have no error */
+	if (row.key_hash == 0)
+		row.nulls[message_col_last_error] = true;
+	else
+		choose_place_in_line(take, &row);
 	row.in_flight = false;
 	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) &&
 		!delivery_is_no_attempt(before.tag))

@@ -6,6 +6,7 @@
 #include "workqueue/take/take_scan.h"
 
 #include "server/memory/row_context.h"
+#include "server/transactions/test_mode.h"
 #include "workqueue/take/fairness.h"
 #include "workqueue/take/horizon.h"
 #include "workqueue/take/scan_front.h"
@@ -53,7 +54,7 @@ scan_start(IndexScan *rows, const MarkedScan *marked, int64 from, TimestampTz ho
 bool
 stops_before(Take *take, const Leftovers *left, bool in_flight, int64 key)
 {
-	if (left->rows == max_left || left->lined_up == max_left)
+	if (left->rows == max_left || left->lined_up == max_left || (in_flight && take->set_aside >= max_left))
 	{
 		/* make a waiting call return, so that its burials can be committed */
 		take->taken.must_commit = true;
@@ -209,7 +210,8 @@ take_passed_by(Take *take)
 {
 	PassedBy due;
 
-	if (!take->look_only && !has_delivered(take) && passed_by_due(take->messages.install_id, take->queue->log_id, &due))
+	if (!take->look_only && !test_mode.is_on && !has_delivered(take) &&
+		passed_by_due(take->messages.install_id, take->queue->log_id, &due))
 		take_chosen(take, due);
 }
 

@@ -63,7 +63,8 @@ turns_take(Take *take, KeyRotation *rotation, const DueRetries *retries)
 		/* the key has no mark that would skip what this call has taken */
 		if (rotation->looked_up && before > 0)
 			CommandCounterIncrement();
-		left = of_key.from = retries_take_turn(take, retries, rotation, most, refused);
+		left = of_key.from =
+			retries_take_turn(take, retries, rotation, most, refused && !only_new_jobs_are_refused(take));
 		if (may_go_on() && key_rotation_walk(rotation))
 			left = of_key.from = take_on_walk(take, &rotation->walk, turn.key, most);
 		if (turn.key != ledger::no_key && left != core::mark_nothing && !refused && may_go_on())
