@@ -170,7 +170,7 @@ def test_a_cancellation_that_escapes_is_no_failure(q, jobs, drain, order, caplog
 
 
 def test_a_job_that_raises_cancelled_by_itself_has_failed(q, jobs, drain, order):
-    jobs.work(q.name)(lambda job: fail(Cancelled()))
+    jobs.work(q.name)(lambda job: job.step("charge", lambda: fail(Cancelled())))
     order.place()
     drain()
     assert order.job.state == "retrying"
