@@ -81,10 +81,10 @@ COMMENT ON FUNCTION queen.enqueue_children(uuid, uuid, text, jsonb, jsonb) IS
 CREATE FUNCTION queen.begin_step(message_id uuid, receipt uuid, step text, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_begin_step';
 COMMENT ON FUNCTION queen.begin_step(uuid, uuid, text, jsonb) IS
-'Comes before the work of a step that needs one of these options. Returns "begun", last_attempt, "cancelled", "saved" (the step exists), or "lost" as queen.await_step does.
+'Comes before the work of a step that needs one of these options. Returns "begun", last_attempt, "cancelled", "saved" (the step exists), or "lost" or "waiting", after which your code must return.
 
 - "cancellable": asks for cleanup. The answer is "cancelled" if the job was, and then also in each replay.
-- max_attempts: replaces the job''s limit until it saves a step or waits.
+- max_attempts: replaces the job''s limit until it saves a step or waits. A SQL handler first gets "waiting", so that the limit commits before the work, and is called again at once.
 - time_limit: in a SQL handler, fails the attempt unless the function comes to another step or returns in this time.
 - "failure": outside a SQL handler, the number of the step''s next failure, as which a cancellation is saved. The default is 1.';
 

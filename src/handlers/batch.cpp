@@ -168,8 +168,6 @@ batch_lock(const Batch *batch, BatchItems items)
 
 				locked->is_needed = (reader.row.flow & flow_is_needed) != 0;
 				locked->has_steps = (reader.row.flow & flow_has_steps) != 0;
-				if (locked->has_steps && !reader.row.nulls[message_col_headers])
-					locked->headers = DatumGetJsonbPCopy(reader.row.values[message_col_headers]);
 			}
 		receipt_reader_close(&reader);
 	}

@@ -21,7 +21,6 @@ struct BatchItem
 	bool ends_lease; /* no later item has this lease */
 	bool is_needed;	 /* by another job, which gets its result; set by batch_lock */
 	bool has_steps;	 /* likewise */
-	Jsonb *headers;	 /* likewise, if it has steps */
 };
 
 using BatchItems = std::span<const BatchItem>;

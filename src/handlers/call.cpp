@@ -104,8 +104,8 @@ evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems 
 	for (const BatchItem &item : items)
 		if (item.has_steps)
 		{
-			const char *woken_by = step_watch_add_job(
-				watch, {target->queue.queue_id, uuid_from_datum(UUIDPGetDatum(&item.id))}, item.attempt, item.headers);
+			const char *woken_by =
+				step_watch_add_job(watch, {target->queue.queue_id, uuid_from_datum(UUIDPGetDatum(&item.id))});
 
 			watch->unreached = is_single_job ? woken_by : nullptr;
 		}

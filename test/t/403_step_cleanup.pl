@@ -174,7 +174,7 @@ is(ends_as('changed', $early, 'completed'), '1 1', 'only the job that had not pa
 my $limited = q{
 	PERFORM step(job, 'first');
 	BEGIN
-		PERFORM begins(job, 'call', '%s');
+		IF begins(job, 'call', '%s') = 'waiting' THEN RETURN; END IF;
 		IF step(job, 'call') THEN PERFORM nextval('calls'); %s; END IF;
 	EXCEPTION WHEN raise_exception THEN CALL note(job, 'gave up after ' || currval('calls'));
 	END;};
@@ -183,6 +183,10 @@ $id = run('patient', sprintf($limited, '{"max_attempts": 4}', "RAISE 'busy'"));
 is(ends_as('patient', $id, 'completed'), 'gave up after 4', "a step has more attempts than its job's two, and only the last error can be caught");
 run('hasty', sprintf($limited, '{"max_attempts": 1, "time_limit": "10 ms"}', 'PERFORM pg_sleep(3600)'));
 like(dead('hasty'), qr/^\|1\|step "call" has exceeded its time limit/, 'a step has fewer, and a time limit');
+$id = run('beyond', sprintf($limited, '{"max_attempts": 1}', "RAISE 'busy'") . q{PERFORM 1 / (nextval('calls') - 2);});
+is(ends_as('beyond', $id, 'completed'), 'gave up after 3', "an error after the step's last attempt has the job's attempts");
+run('unsaved', q{IF begins(job, 'a', '{"max_attempts": 1}') <> 'waiting' THEN PERFORM begins(job, 'b', '{"max_attempts": 1}'); END IF;});
+like(dead('unsaved'), qr/step "a" has attempts of its own, but was not saved/, 'two steps that are never saved do not loop');
 $id = run('leisurely', q{
 	PERFORM begins(job, 'quick', '{"time_limit": "0.3 s"}'), step(job, 'slow'), pg_sleep(0.4);
 	CALL note(job, 'done');});

@@ -190,7 +190,6 @@ await(RunningJob *running, const LocalArray<Wait> &waits, bool wakes_on_any, Job
 
 	if (!running_job_lock(running, std::ranges::any_of(waits, &Wait::is_cancellable)))
 		return "lost";
-	step_watch_go_on(running->job, running->step);
 	for (const Wait &wait : waits)
 	{
 		JobStep other;
@@ -313,8 +312,12 @@ queen_await_step(PG_FUNCTION_ARGS)
 	const bool lacks_mark = step.kind != StepKind::needs && (running.reader.row.flow & flow_has_steps) == 0;
 
 	if (strcmp(outcome, "lost") != 0)
+	{
+		if (waits)
+			step_watch_go_on(running.job, running.step);
 		for (const Wait &wait : all)
 			step_watch_reach(running.job, wait.step);
+	}
 	if (waits && strcmp(outcome, "lost") != 0 &&
 		(!is_written || lacks_mark || (all.count > 1 && step.kind != StepKind::needs)))
 		outcome = await(&running, all, wakes_on_any, &step);

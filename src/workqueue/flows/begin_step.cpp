@@ -6,6 +6,8 @@
 #include "message/arguments.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/end/verdicts.h"
 #include "workqueue/flows/running_job.h"
 #include "workqueue/flows/step_watch.h"
 #include "workqueue/rows/job_notes.h"
@@ -54,6 +56,40 @@ needs_lock(const RunningJob *running, const Beginning &beginning)
 		   (beginning.is_cancellable && (flow & (flow_compensates | flow_cancelled)) != flow_compensates);
 }
 
+/* Without that, each call would give the job back for the one step or the other. */
+void
+check_has_ended(const JobRef &job, const char *step)
+{
+	if (!step_has_begun(job, step) && !step_has_begun(job, step_name_stored({step, 1, true})))
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("step \"%s\" has attempts of its own, but was not saved", step),
+						errhint("Call queen.save_step() for it.")));
+}
+
+const char *
+limit(RunningJob *running, const StepLimits &limits)
+{
+	const MessageRow *row = &running->reader.row;
+	const char *earlier = limits.max_attempts != 0 ? step_watch_limited_step(running->job) : nullptr;
+
+	if (earlier != nullptr)
+		check_has_ended(running->job, earlier);
+	/* a handler's failure or crash would undo the limit, and the earlier steps with their counts, so commit those first */
+	if (limits.max_attempts != 0 && running_job_limit_attempts(running, limits.max_attempts, earlier != nullptr) &&
+		step_watch_is_on())
+	{
+		const JobVerdict at_once = {.end = DeliveryEnd::postpone, .delay = 0};
+
+		(void) delivery_give_back(&running->reader, &at_once);
+		return "waiting";
+	}
+
+	const bool is_last = limits.max_attempts != 0 && job_is_exhausted(&running->reader.queue, row, row->attempts);
+
+	step_watch_limit(running->job, running->step, limits, is_last);
+	return is_last ? "last_attempt" : "begun";
+}
+
 const char *
 begin(RunningJob *running, const Beginning &beginning)
 {
@@ -90,13 +126,14 @@ begin(RunningJob *running, const Beginning &beginning)
 	if (is_saved)
 		return "saved";
 
-	bool is_last = false;
+	/* a handler gets a saved failure from queen.save_step, if not from here */
+	const char *answer = has_failure ? "begun" : limit(running, beginning.limits);
 
-	/* a handler gets the saved failure from queen.save_step, if not from here */
-	if (!has_failure && !step_watch_limit(job, running->step, beginning.limits, &is_last))
-		is_last = running_job_limit_attempts(running, beginning.limits.max_attempts);
-	step_watch_note_look(job, running->step, !has_failure);
-	return is_last ? "last_attempt" : "begun";
+	if (strcmp(answer, "waiting") == 0)
+		step_watch_note_wait(running->step, true);
+	else
+		step_watch_note_look(job, running->step, !has_failure);
+	return answer;
 }
 
 } // namespace

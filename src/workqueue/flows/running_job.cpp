@@ -118,12 +118,19 @@ running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew
 {
 	MessageRow row = running->reader.row;
 
-	if (max_attempts == 0)
-		return false;
 	is_anew |= job_header_count(message_row_headers(&row), step_attempts_header) == 0;
 	if (job_restart_attempts(&row, is_anew ? row.attempts - 1 : 0, max_attempts))
 		replace_row(running, &row);
-	return job_is_exhausted(&running->reader.queue, &running->reader.row, running->reader.row.attempts);
+	return is_anew;
+}
+
+void
+running_job_add_own_attempts(RunningJob *running, int32 of_step)
+{
+	const int32 own = job_attempts_limit(running->reader.queue.options.max_delivery_attempts,
+										 job_headers_anew(message_row_headers(&running->reader.row)));
+
+	(void) running_job_limit_attempts(running, of_step + own - 1, false);
 }
 
 void

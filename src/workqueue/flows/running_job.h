@@ -31,10 +31,13 @@ bool running_job_is_cancelled(const RunningJob *running);
 void running_job_begin_compensation(RunningJob *running);
 
 /*
- * Give the locked job the attempts of its step, unless that is 0. They count from this attempt, unless the job has such a
- * limit already and not is_anew. Returns whether this attempt is the last.
+ * Give the locked job the attempts of its step. They count from this attempt, unless the job has such a limit already and
+ * not is_anew. Returns whether they do.
  */
-bool running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew = false);
+bool running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew);
+
+/* Let the locked job have its own attempts after those of its step. */
+void running_job_add_own_attempts(RunningJob *running, int32 of_step);
 
 /* The locked job's delivery goes on, and it has steps now. With resets_attempts, this attempt counts as its first. */
 void running_job_go_on(RunningJob *running, bool resets_attempts = false);

@@ -44,6 +44,8 @@ copy_raised_error(void *arg)
 		return !write.name.is_failure && TransactionIdIsCurrentTransactionId(write.xid);
 	};
 
+	for (const StepWatch::Write &write : watch->writes)
+		watch->counted.is_past |= watch->counted.is(write.job, write.name.base) && !is_open(write);
 	if (std::ranges::none_of(watch->writes, is_open) || geterrcode() == ERRCODE_SUCCESSFUL_COMPLETION)
 		return;
 
@@ -78,7 +80,7 @@ append_for_call(StepWatch *watch, LocalArray<T> *array, const T &item)
 }
 
 void
-insert_failure(StepWatch::Write *write, const char *next)
+insert_failure(StepWatch::Write *write)
 {
 	const ErrorData *error = write->error;
 	JobStep step = step_new(write->job, step_name_stored(write->name), StepKind::failure);
@@ -93,7 +95,7 @@ insert_failure(StepWatch::Write *write, const char *next)
 	for (const auto &name : error_names)
 		if (error->*name.member != nullptr)
 			result = jsonb_with_string(result, name.key, name_from_cstring(error->*name.member));
-	step.next = tables_await_update() ? nullptr : next;
+	step.next = tables_await_update() ? nullptr : write->next;
 	step.write("failed", JsonbPGetDatum(result));
 	step_check_result(step.result);
 	(void) step_insert_or_lock(&step);
@@ -125,25 +127,18 @@ hash_of_step(const JobRef &job, const char *step)
 									   hash_bytes_extended(job.id.bytes, UUID_LEN, 0));
 }
 
-bool
-is_limited(const StepWatch *watch, const JobRef &job, const char *step)
-{
-	return watch->limited.step != nullptr && watch->limited.job == job && strcmp(watch->limited.step, step) == 0;
-}
-
 void
 raise_if_decided(StepWatch *watch)
 {
 	for (const StepWatch::Write &write : watch->writes)
-		if (watch->retried == nullptr && write.max_attempts != 0 && write.error != nullptr &&
-			!TransactionIdIsCurrentTransactionId(write.xid))
-			watch->retried = &(*(StepWatch::Write *) MemoryContextAlloc(watch->context, sizeof(write)) = write);
+		if (watch->retried == nullptr && write.is_retried && !TransactionIdIsCurrentTransactionId(write.xid))
+			watch->retried = write.error;
 	if (watch->strayed != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("%s", watch->strayed),
 						errhint("Branch only on what a saved error keeps, and guard new or removed steps with "
 								"queen.had_passed(). Then retry the job.")));
 	if (watch->retried != nullptr)
-		ReThrowError(watch->retried->error);
+		ReThrowError(watch->retried);
 }
 
 /* A null step stands for the job's end. */
@@ -196,7 +191,7 @@ has_written_since_wait(const StepWatch *watch)
 } // namespace
 
 const char *
-step_watch_add_job(StepWatch *watch, const JobRef &job, int32 attempts, Jsonb *headers)
+step_watch_add_job(StepWatch *watch, const JobRef &job)
 {
 	MemoryContext caller = MemoryContextSwitchTo(watch->context);
 
@@ -209,8 +204,6 @@ step_watch_add_job(StepWatch *watch, const JobRef &job, int32 attempts, Jsonb *h
 	StepWatch::Replay *replay = watch->replays.enter(job.id);
 
 	replay->steps = steps_of_job(job);
-	replay->step_limit = job_header_count(headers, step_attempts_header);
-	replay->step_attempt = attempts - job_header_count(headers, retries_header);
 	steps_sort(&replay->steps);
 	MemoryContextSwitchTo(caller);
 	return wait_that_woke(replay->steps);
@@ -242,12 +235,13 @@ step_watch_check_wait(StepWatch *watch)
 	if (watch->has_refused || !has_written_since_wait(watch))
 		return;
 	watch->has_refused = true;
-	ereport(ERROR, (errcode(ERRCODE_INVALID_TRANSACTION_STATE),
-					errmsg("the handler of queue \"%s\" has modified data after its job began to wait for \"%s\"",
-						   watch->queue, step_name_shown(watch->awaited)),
-					errdetail("The call was rolled back."),
-					errhint("RETURN if the outcome of queen.await_step() is \"waiting\" or \"lost\". If the write is "
-							"meant, make it before the wait, in a step.")));
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_TRANSACTION_STATE),
+			 errmsg("the handler of queue \"%s\" has modified data after its job began to wait for \"%s\"",
+					watch->queue, step_name_shown(watch->awaited)),
+			 errdetail("The call was rolled back."),
+			 errhint("RETURN if queen.await_step() or begin_step() says \"waiting\" or \"lost\". If the write is "
+					 "meant, make it before the wait, in a step.")));
 }
 
 void
@@ -269,15 +263,14 @@ step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *rec
 void
 step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt)
 {
-	const int32 limit = watch->retried != nullptr ? watch->retried->max_attempts : watch->limited.limits.max_attempts;
-	const StepWatch::Replay *replay = watch->replays.find(uuid_from_datum(UUIDPGetDatum(id)));
 	RunningJob running = {id, receipt};
 
-	if (!watch->compensates && limit == 0)
+	if (!watch->compensates && !watch->counted.is_past)
 		return;
 	receipt_reader_open(&running.reader);
-	if (running_job_lock(&running, watch->compensates))
-		(void) running_job_limit_attempts(&running, limit, replay == nullptr || replay->step_limit != limit);
+	/* the step's limit is back in the row, but the error is not the step's */
+	if (running_job_lock(&running, watch->compensates) && watch->counted.is_past && watch->retried == nullptr)
+		running_job_add_own_attempts(&running, watch->counted.limits.max_attempts);
 	receipt_reader_close(&running.reader);
 }
 
@@ -314,11 +307,12 @@ step_watch_reach(const JobRef &job, const char *step)
 		return;
 	if (watch->reached.table != nullptr)
 		(void) watch->reached.enter(hash_of_step(job, step));
-	if (watch->limited.step == nullptr || is_limited(watch, job, step))
-		return;
-	if (watch->limited.limits.time != 0)
+	watch->counted.is_past |= watch->counted.step != nullptr && !watch->counted.is(job, step);
+	if (watch->limited.limits.time != 0 && !watch->limited.is(job, step))
+	{
 		(void) watch->limit_time(0);
-	watch->limited = {};
+		watch->limited = {};
+	}
 }
 
 void
@@ -338,7 +332,19 @@ step_watch_is_replaying(const JobRef &job)
 }
 
 bool
-step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, bool *is_last)
+step_watch_is_on()
+{
+	return current_watch != nullptr;
+}
+
+const char *
+step_watch_limited_step(const JobRef &job)
+{
+	return current_watch != nullptr && current_watch->counted.job == job ? current_watch->counted.step : nullptr;
+}
+
+void
+step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, bool is_last)
 {
 	StepWatch *watch = current_watch;
 
@@ -347,15 +353,10 @@ step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, 
 						errmsg("the option \"time_limit\" works only in a SQL handler"),
 						errhint("A worker must stop its own steps.")));
 	if (watch == nullptr || (limits.max_attempts == 0 && limits.time == 0))
-		return watch != nullptr;
-
-	const StepWatch::Replay *replay = watch->replays.find(job.id);
-	/* not by the row, since the earlier steps of this call have reset that, and are rolled back with each attempt */
-	const int32 attempt = replay != nullptr && replay->step_limit == limits.max_attempts ? replay->step_attempt : 1;
-
-	*is_last = limits.max_attempts != 0 && attempt >= limits.max_attempts;
-	watch->limited = {job, MemoryContextStrdup(watch->context, step), limits, *is_last, watch->limit_time(limits.time)};
-	return true;
+		return;
+	watch->limited = {job, MemoryContextStrdup(watch->context, step), limits, is_last, watch->limit_time(limits.time)};
+	if (limits.max_attempts != 0)
+		watch->counted = watch->limited;
 }
 
 void
@@ -402,10 +403,11 @@ step_watch_go_on(const JobRef &job, const char *step)
 			if (std::exchange(last_error, write.error) == write.error || write.error == nullptr)
 				continue;
 			write.name = next_failure_of(watch, job, write.name.base);
+			write.next = MemoryContextStrdup(watch->context, step);
 			append_for_call(watch, &watch->failures, {job, write.name.base});
 		}
 		if (is_undone)
-			insert_failure(&write, step);
+			insert_failure(&write);
 		watch->writes.items[kept++] = write;
 	}
 	watch->writes.count = kept;
@@ -444,13 +446,12 @@ void
 step_watch_note_saved(const JobRef &job, const char *step)
 {
 	if (StepWatch *watch = current_watch; watch != nullptr && GetCurrentTransactionNestLevel() > watch->nest_level)
-		append_for_call(
-			watch, &watch->writes,
-			{job,
-			 {MemoryContextStrdup(watch->context, step)},
-			 GetCurrentTransactionId(),
-			 nullptr,
-			 is_limited(watch, job, step) && !watch->limited.is_last ? watch->limited.limits.max_attempts : 0});
+		append_for_call(watch, &watch->writes,
+						{job,
+						 {MemoryContextStrdup(watch->context, step)},
+						 GetCurrentTransactionId(),
+						 nullptr,
+						 watch->counted.is(job, step) && !watch->counted.is_last});
 }
 
 void

@@ -27,8 +27,9 @@ struct StepWatch
 		JobRef job;
 		StepName name;
 		TransactionId xid;
-		ErrorData *error;	/* the last that was raised before the rollback */
-		int32 max_attempts; /* of a step that has some left, so that the function must not catch its error */
+		ErrorData *error; /* the last that was raised before the rollback */
+		bool is_retried;  /* its step has attempts of its own left, so the function must not catch its error */
+		const char *next;
 	};
 
 	/* A failure that this call has met. */
@@ -53,8 +54,6 @@ struct StepWatch
 		LocalArray<JobStep> steps;
 		LocalArray<Owed> owed;
 		int reached; /* of those */
-		int32 step_limit;
-		int32 step_attempt;
 	};
 
 	struct Reached
@@ -62,7 +61,7 @@ struct StepWatch
 		int64 hash;
 	};
 
-	/* The step that the function has begun with limits, until it goes on. */
+	/* The last step that the function has begun with limits. */
 	struct Limited
 	{
 		JobRef job;
@@ -70,6 +69,13 @@ struct StepWatch
 		StepLimits limits;
 		bool is_last;
 		bool times_out_first;
+		bool is_past; /* the function has gone on, or has caught its error */
+
+		bool
+		is(const JobRef &of, const char *name) const
+		{
+			return step != nullptr && job == of && strcmp(step, name) == 0;
+		}
 	};
 
 	MemoryContext context;
@@ -84,8 +90,9 @@ struct StepWatch
 	LocalHash<Replay, core::Uuid> replays;
 	LocalHash<Reached> reached; /* hashes of the jobs and names that the function has come to */
 	Limited limited;
-	bool compensates;	  /* a job has asked for that in this call */
-	const Write *retried; /* this and the next one decide the outcome, even if the function catches their errors */
+	Limited counted;	/* the same, among those with max_attempts */
+	bool compensates;	/* a job has asked for that in this call */
+	ErrorData *retried; /* this and the next one decide the outcome, even if the function catches their errors */
 	const char *strayed;
 	const char *unreached; /* the wait that woke the job, until the function comes back to it */
 
@@ -98,8 +105,8 @@ struct StepWatch
 	bool has_refused;
 };
 
-/* Before the call, for each job that has steps. Its row has these attempts and headers. Returns the wait that woke it. */
-const char *step_watch_add_job(StepWatch *watch, const JobRef &job, int32 attempts, Jsonb *headers);
+/* Before the call, for each job that has steps. Returns the wait that woke it. */
+const char *step_watch_add_job(StepWatch *watch, const JobRef &job);
 
 /* Call fn(arg) with this watch. */
 void step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg);
@@ -129,8 +136,13 @@ void step_watch_check_way(const JobRef &job, const char *step);
 /* Have earlier runs come further than the function so far? */
 bool step_watch_is_replaying(const JobRef &job);
 
-/* Apply them until the function goes on. Returns false outside a handler, where a time limit raises 0A000. */
-bool step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, bool *is_last);
+bool step_watch_is_on();
+
+/* The step with attempts of its own that this call has begun for the job, or null. */
+const char *step_watch_limited_step(const JobRef &job);
+
+/* Apply them until the function goes on. Outside a handler, a time limit raises 0A000. */
+void step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, bool is_last);
 
 void step_watch_note_compensates();
 
