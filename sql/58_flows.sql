@@ -101,7 +101,7 @@ COMMENT ON FUNCTION queen.save_step(uuid, uuid, text, jsonb, jsonb) IS
 - reset_attempts: by default, attempts and backoff count anew after a new step, with this attempt as the first. With false, they go on.
 - "failure": a number from 1. Saves "result" as that failure of the step, which can still be saved itself. By default, a failure resets the attempts only if the step had its own.
 - "next": with "failure", the "step" and "round" that the code goes on to.
-- "aside": the step ran inside or beside another, so a replay need not come to it.
+- "aside": the step ran inside or beside another, so a replay need not come to it. By default, it does not reset the attempts that a step has of its own.
 
 A job can have 10,000 steps, each with a result of up to 16 MB. A larger result raises 54000, and so does a step soon after that number. The name "needs", or that of another kind of step, raises 42809.';
 

@@ -300,8 +300,6 @@ fail(Round *round, BatchItems item, ErrorData *error)
 	/* nobody has decided that the partition may go on */
 	const bool is_final = step_watch_is_final(&round->watch, error) && !row->is_of_log();
 
-	if (!row->is_of_log())
-		with_tables([&] { step_watch_keep(&round->watch, &item[0].id, &item[0].lease); });
 	report(round, item, is_final ? DeliveryEnd::fail : DeliveryEnd::retry, handler_error_text(error));
 	round->run->failed++;
 	round->has_failed = true;
@@ -365,6 +363,11 @@ handle(Round *round, BatchItems items)
 		error = attempt(round, items);
 		interruption = watchdog_end_call();
 		blame_note_call(round->run, error);
+		if (error != nullptr)
+			with_tables([&] {
+				for (const BatchItem &item : items)
+					step_watch_keep(&round->watch, &item.id, &item.lease);
+			});
 		if (my_handler_slot != nullptr)
 			with_tables(handler_reset_session);
 		else

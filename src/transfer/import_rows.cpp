@@ -23,6 +23,7 @@
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/message_content.h"
 #include "workqueue/rows/receipts.h"
+#include "workqueue/steps/news.h"
 
 namespace queen
 {
@@ -412,7 +413,10 @@ import_job_note(Import *in, Line *line)
 	const core::Uuid id = take_id(in, line, note_line_message_id);
 
 	if (note == JobNote::cancelled)
+	{
 		job_note_cancel(in->queue.log_id, id);
+		job_news_append({NewsTopic::job_cancelling, {in->queue.queue_id, id}});
+	}
 	else
 		job_note_add(in->queue.log_id, id, note);
 }

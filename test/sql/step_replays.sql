@@ -68,6 +68,16 @@ SELECT await('p', 's', NULL, :may), children('p', 'more', '{"never": {}}', :may)
 COMMIT;
 SELECT state('plain'), start('r.checks'), await('asks', 'a', NULL, :may), complete('asks'), complete('undo'), settle() IS NULL;
 SELECT await('p', 's'), await('p', 'undo'), complete('p'), state('p');
+-- a late child is cancelled too, and the cleanup need not wait for its own
+SELECT flow('r.orders', '{"p": {}}'), start('r.orders'), children('p', 's', '{"late": {"queue": "r.checks"}}'), await('p', 's', '0'), start('r.checks');
+SELECT fail('late'), settle() IS NULL, run('late'), begin('p', 'a', :may), cancel('p'), begin('p', 'a', :may);
+SELECT children('p', 'undo', '{"undo": {"queue": "r.checks"}}'), complete('p'), state('late'), start('r.checks'), complete('undo');
+-- a parent that has died of a lost child does not go on without it, also if the same news end its other child
+SELECT flow('r.orders', '{"p": {}}'), start('r.orders'), children('p', 's', '{"lost": {}, "other": {}}'), await('p', 's', NULL, :may), cancel('lost');
+SELECT state('p');
+SELECT queen.cancel_jobs('r.orders', 'ready, dead'), cancel('p'), start('r.orders'), await('p', 's', NULL, :may), complete('p'), state('p');
+-- a wait asks although its signal came early
+SELECT flow('r.orders', '{"j": {}}'), start('r.orders'), save('j', 'charge'), signal('j', 'a'), await('j', 'a', NULL, :may), cancel('j'), save('j', 'ship'), complete('j');
 -- a cancellable wait beside another
 SELECT flow('r.orders', '{"j": {}}'), start('r.orders'), await('j', 'a', NULL, '{"also": [{"step": "b", "cancellable": true}]}'), cancel('j'), start('r.orders');
 SELECT await('j', 'a', NULL, '{"also": [{"step": "b", "cancellable": true}]}'), start('r.orders'), await('j', 'b'), complete('j'), state('j');
@@ -76,7 +86,7 @@ SELECT await('j', 'a', NULL, '{"also": [{"step": "b", "cancellable": true}]}'), 
 SELECT flow('r.orders', '{"j": {}}'), start('r.orders'), retry('j'), again('j');
 SELECT begin('j', 'call', '{"max_attempts": 3}'), retry('j'), again('j') FROM generate_series(1, 2);
 SELECT begin('j', 'call', '{"max_attempts": 3}'), save_with('j', 'call', '{"failure": 1}'), retry('j'), again('j'), retry('j');
-SELECT again('j'), begin('j', 'once', '{"max_attempts": 1}'), grow_old('j', '2 h'), start('r.orders'), (job('j')).state, (job('j')).headers, cancel('j');
+SELECT again('j'), begin('j', 'once', '{"max_attempts": 1}'), save_with('j', 'inner', '{"aside": true}'), grow_old('j', '2 h'), start('r.orders'), (job('j')).state, (job('j')).headers, cancel('j');
 
 -- a failure lists what followed it, up to the next one, without waits and the steps beside the way
 SELECT flow('r.orders', '{"j": {}}'), start('r.orders'), save('j', 'before'), save_with('j', 'reserve', '{"failure": 1, "next": {"step": "ask", "round": 2}}');

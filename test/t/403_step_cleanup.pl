@@ -124,6 +124,29 @@ comes_to('failing', $id, 'dead');
 cancel('failing', $id);
 is(ends_as('failing', $id, 'cancelled'), 'refunded', 'it has asked although each call was rolled back');
 
+$id = run('raising', q{
+	BEGIN
+		it := waits(job, 'approval', '{"cancellable": true}');
+		IF it = 'cancelled' THEN RAISE 'cancelled'; END IF;
+	EXCEPTION WHEN raise_exception THEN CALL note(job, 'refunded');
+	END;});
+comes_to('raising', $id, 'waiting');
+cancel('raising', $id);
+is(ends_as('raising', $id, 'cancelled'), 'refunded', 'an EXCEPTION block does not undo the cancellation');
+
+close_gate();
+$id = run('declined', q{
+	BEGIN
+		PERFORM begins(job, 'charge'), pg_advisory_xact_lock_shared(1);
+		RAISE 'no answer';
+	EXCEPTION WHEN raise_exception THEN
+		IF step(job, 'refund') THEN CALL note(job, 'refunded'); END IF;
+	END;});
+at_gate();
+cancel('declined', $id);
+open_gate();
+is(ends_as('declined', $id, 'completed'), 'refunded', '... nor the request for cleanup');
+
 # ---- SQL handlers: the way after a failure ----
 
 my $reserve = q{
@@ -131,7 +154,6 @@ my $reserve = q{
 		IF step(job, 'reserve') THEN INSERT INTO stock VALUES (-1); END IF;
 	EXCEPTION WHEN check_violation THEN GET STACKED DIAGNOSTICS it = %s;
 	END;
-	PERFORM step(job, 'log');
 	IF it ~ '%s' THEN
 		IF step(job, 'refund') THEN CALL note(job, 'refunded'); END IF;
 	ELSE %s END IF;
@@ -168,6 +190,33 @@ signal('changed', $early, 'paid');
 signal('changed', $_, 'approval') foreach $late, $early;
 comes_to('changed', $late, 'completed');
 is(ends_as('changed', $early, 'completed'), '1 1', 'only the job that had not passed the line takes the new way, in each run');
+
+$id = run('marked', q{
+	BEGIN
+		IF NOT queen.had_passed(job.message_id, job.receipt, 'fraud') AND step(job, 'fraud') THEN RAISE 'suspect'; END IF;
+		CALL note(job, 'shipped');
+	EXCEPTION WHEN raise_exception THEN
+		IF waits(job, 'review') = 'signalled' THEN CALL note(job, 'reviewed'); END IF;
+	END;});
+signal('marked', $id, 'review');
+is(ends_as('marked', $id, 'completed'), 'reviewed', 'an EXCEPTION block does not undo the answer');
+
+$id = run('nested', q{
+	BEGIN
+		IF step(job, 'charge') AND nextval('calls') = 1 THEN RAISE 'declined'; END IF;
+		CALL note(job, 'charged');
+	EXCEPTION WHEN raise_exception THEN
+		IF begins(job, 'invoice', NULL) = 'begun' AND nextval('calls') = 2 THEN
+			PERFORM queen.postpone(job.message_id, job.receipt, '0');
+			RETURN;
+		END IF;
+		IF step(job, 'invoice') THEN
+			IF step(job, 'mail') THEN CALL note(job, 'invoiced'); END IF;
+		END IF;
+	END;
+	PERFORM waits(job, 'closed');});
+signal('nested', $id, 'closed');
+is(ends_as('nested', $id, 'completed'), 'invoiced', 'begin_step saves a failure, and a step inside another is on no way');
 
 # ---- SQL handlers: a step's own limits ----
 

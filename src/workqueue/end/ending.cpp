@@ -266,7 +266,7 @@ job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const Message
 bool
 job_may_vanish(const QueueRow *queue, const MessageRow *row)
 {
-	return queue->options.on_expiry == OnExpiry::remove &&
+	return queue->options.on_expiry == OnExpiry::remove && (row->flow & flow_compensates) == 0 &&
 		   !job_note_exists(row->log_id, uuid_from_datum(row->values[message_col_id]), JobNote::wanted);
 }
 

@@ -1,7 +1,7 @@
 /*
  * waiting_jobs.cpp: ending a job's wait for a step. See waiting_jobs.h.
  *
- * Raises. Locks: the step and the job's row. Only job_rejoin_flow waits, for the step. Runs in backends and workers.
+ * Raises. Locks: the step and the job's row. Only the last two functions wait, for the step. Runs in backends and workers.
  */
 #include "workqueue/end/waiting_jobs.h"
 
@@ -126,6 +126,19 @@ bool
 job_has_lost_need(const JobRef &job)
 {
 	return failed_step_of(job) != nullptr;
+}
+
+void
+job_keep_lost_need(const JobRef &job)
+{
+	JobStep step;
+
+	if (const char *name = failed_step_of(job);
+		name != nullptr && step_lock(job, name, true, &step) == StepLock::locked)
+	{
+		step.failure = "a job that it needs will never complete";
+		step_update(step);
+	}
 }
 
 void

@@ -21,6 +21,9 @@ void job_resume(const JobRef &job, const char *step);
 /* Did it become a dead letter because a job that it needs will never complete? */
 bool job_has_lost_need(const JobRef &job);
 
+/* Before job_rejoin_flow: have that wait bury the job again, unless it is cancelled there. */
+void job_keep_lost_need(const JobRef &job);
+
 /* A dead job with these marks is in queen.messages again, and must not start before the delay. It does without lost needs. */
 void job_rejoin_flow(const JobRef &job, int16 flow, int64 delay);
 

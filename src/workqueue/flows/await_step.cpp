@@ -230,16 +230,17 @@ await(RunningJob *running, const LocalArray<Wait> &waits, bool wakes_on_any, Job
 }
 
 void
-mark_as_read(const JobStep &signal)
+mark_as_read(JobStep *signal)
 {
 	JobStep step;
 
-	if (!lock_briefly(signal, &step) || !step.has_outcome(JobStep::unread))
+	if (!lock_briefly(*signal, &step) || !step.has_outcome(JobStep::unread))
 		return;
 	step.outcome = step.shown_outcome();
 	if (!step.is_reached())
 		step.created_at = GetCurrentTimestamp();
 	step_update(step);
+	*signal = step;
 }
 
 /* A timeout is often computed from a date, which may have passed. */
@@ -306,18 +307,18 @@ queen_await_step(PG_FUNCTION_ARGS)
 	add_other_waits(&all, json_field_jsonb(options[opt_also]));
 	running.step = failure > 0 ? step_name_stored({running.step, failure, true}) : all.items[0].step;
 
+	if (waits && step_watch_is_on() && running_job_find(&running))
+		step_watch_go_on(&running);
+
 	const char *outcome = look(&running, &step);
 	const bool is_written = outcome == step.outcome;
 	/* a job that has only had an early signal is yet to be marked */
-	const bool lacks_mark = step.kind != StepKind::needs && (running.reader.row.flow & flow_has_steps) == 0;
+	const int16 marks = flow_has_steps | (all.items[0].is_cancellable ? flow_compensates : 0);
+	const bool lacks_mark = step.kind != StepKind::needs && (running.reader.row.flow & marks) != marks;
 
 	if (strcmp(outcome, "lost") != 0)
-	{
-		if (waits)
-			step_watch_go_on(running.job, running.step);
 		for (const Wait &wait : all)
 			step_watch_reach(running.job, wait.step);
-	}
 	if (waits && strcmp(outcome, "lost") != 0 &&
 		(!is_written || lacks_mark || (all.count > 1 && step.kind != StepKind::needs)))
 		outcome = await(&running, all, wakes_on_any, &step);
@@ -329,7 +330,9 @@ queen_await_step(PG_FUNCTION_ARGS)
 	if (has_ended)
 		result = step.has_links() ? page_of_needs(step, options[opt_after]) : step.result;
 	if (has_ended && step.has_outcome(JobStep::unread))
-		mark_as_read(step);
+		mark_as_read(&step);
+	if (has_ended && step.kind != StepKind::saved && step.kind != StepKind::failure)
+		step_watch_note_seen(step);
 
 	const Datum row = make_row(fcinfo, {has_ended ? step.shown_outcome() : outcome, datum_cell(result, result == 0)});
 

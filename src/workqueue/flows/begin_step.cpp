@@ -100,7 +100,7 @@ begin(RunningJob *running, const Beginning &beginning)
 	const JobRef &job = running->job;
 	JobStep step;
 
-	step_watch_go_on(job, running->step);
+	step_watch_go_on(running);
 
 	const char *failure = step_name_stored(
 		{running->step, beginning.failure != 0 ? beginning.failure : step_watch_next_failure(job, running->step),
@@ -117,6 +117,7 @@ begin(RunningJob *running, const Beginning &beginning)
 		step.write("cancelled");
 		has_failure = step_insert_or_lock(&step);
 		running_job_begin_compensation(running);
+		step_watch_note_seen(step);
 	}
 	if (has_failure && step.has_outcome("cancelled"))
 	{
@@ -177,7 +178,9 @@ queen_had_passed(PG_FUNCTION_ARGS)
 
 	marker.write("saved",
 				 jsonb_parse(json_option_flag(replaying, step_watch_is_replaying(running.job)) ? "true" : "false"));
+	step_watch_restore(&running);
 	(void) step_insert_or_lock(&marker);
+	step_watch_note_seen(marker);
 	running_job_go_on(&running);
 	receipt_reader_close(&running.reader);
 	PG_RETURN_BOOL(marker.result != 0 && JsonbExtractScalar(&DatumGetJsonbP(marker.result)->root, &answer) &&

@@ -286,7 +286,7 @@ queen_enqueue_children(PG_FUNCTION_ARGS)
 	const FlowPlan plan = flow_plan_read(fcinfo->args[3], running.reader.queue.name);
 	const bool is_cancelled = json_option_flag(cancellable) && running_job_is_cancelled(&running);
 
-	step_watch_go_on(running.job, running.step);
+	step_watch_go_on(&running);
 
 	JobStep step = step_new(running.job, running.step, StepKind::children);
 

@@ -3,6 +3,8 @@
  *
  * Raises. Locks: without waiting, the waits that it times out. Runs in backends, at any isolation level.
  */
+#include <algorithm>
+
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/json_writer.h"
@@ -88,7 +90,7 @@ write_steps(JsonWriter *out, const JobRef &job)
 
 	for (JobStep &step : steps)
 		step_time_out_if_due(&step);
-	steps_sort(&steps);
+	std::ranges::sort(steps, {}, [](const JobStep &it) { return std::pair(it.ended_at(), it.created_at); });
 	out->open("steps", '[');
 	for (const JobStep &step : steps)
 		if (step.kind != StepKind::marker)

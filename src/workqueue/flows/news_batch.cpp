@@ -9,7 +9,6 @@
 
 #include "core/uuid7.h"
 #include "message/dead_letters.h"
-#include "message/erase_lock.h"
 #include "message/headers.h"
 #include "server/calls/uuids.h"
 #include "server/processes/agenda.h"
@@ -17,8 +16,8 @@
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/cleaner.h"
 #include "workqueue/end/waiting_jobs.h"
+#include "workqueue/flows/revival.h"
 #include "workqueue/flows/unread_signals.h"
-#include "workqueue/put/moves.h"
 #include "workqueue/results/result_writes.h"
 
 namespace queen
@@ -169,37 +168,6 @@ cancel_need(NewsBatch *batch, const JobNews &news, const JobLink &link)
 	return true;
 }
 
-/* Its dedup_key stays free. */
-void
-revive_to_compensate(const QueueRow *queue, const core::Uuid &id, const JobFinder *finder)
-{
-	TupleTableSlot *letter = finder->letters.slot;
-	const Name name = name_from_cstring(queue->name);
-	PutTarget target;
-
-	put_open(&target, &queue->tenant, name, false);
-	/* an erasure passes the messages before the dead letters, so it would miss the job */
-	lock_wait(erase_lock_tag(&queue->tenant, name), ShareLock);
-	slot_getallattrs(letter);
-
-	const bool raw = letter->tts_isnull[dead_col_message];
-	WorkMessage job = {id,
-					   DatumGetInt16(letter->tts_values[dead_col_priority]),
-					   option_off,
-					   raw,
-					   letter->tts_values[raw ? dead_col_payload : dead_col_message],
-					   letter->tts_isnull[dead_col_headers] ? nullptr
-															: DatumGetJsonbP(letter->tts_values[dead_col_headers])};
-	Relation letters = open_table(Table::dead_letters, RowExclusiveLock);
-
-	job.flow = (int16) (dead_flow(letter) | flow_cancelled);
-	if (target.queue.queue_id == queue->queue_id &&
-		delete_row_unless_changed(letters, &letter->tts_tid, finder->snapshot))
-		job_move_from_dead(&target, job, true);
-	table_close(letters, NoLock);
-	put_close(&target);
-}
-
 /* Return false if fn has met a lock. Most other errors would only come again. */
 template <typename Fn>
 bool
@@ -242,8 +210,11 @@ finish_cancellation(NewsBatch *batch, const JobNews &news)
 	else if (!job_is_dead(finder, news.job) || slot_attisnull(finder->letters.slot, dead_col_flow + 1))
 		return true;
 	else if (job_note_spares(queue->log_id, news.job.id, dead_flow(finder->letters.slot)))
-		return try_once(batch, news, "revive cancelled", "Retry or cancel it again, so that it cleans up.",
-						[&] { revive_to_compensate(queue, news.job.id, finder); });
+	{
+		/* not yet, because a tally may have its step */
+		batch->revivals.append(news);
+		return true;
+	}
 	batch->work += work_of_job;
 	return try_to_change(batch, news, [&] { return noted_job_end(queue, news.job.id, JobNote::cancelled); });
 }
@@ -286,20 +257,31 @@ tell_dependents(NewsBatch *batch, const JobNews &news, const char *untraced)
 	});
 }
 
+TimestampTz
+cancellation_met_at(const JobRef &job)
+{
+	TimestampTz first = DT_NOEND;
+
+	for (const JobStep &step : steps_of_job(job))
+		if (step.has_outcome("cancelled"))
+			first = Min(first, step.written_at);
+	return first;
+}
+
 void
 cancel_needs(NewsBatch *batch, const JobNews &news)
 {
 	const Name step = name_from_cstring(news.from_step != nullptr ? news.from_step : "");
-	const bool compensates = job_is_unfinished(&batch->finder, news.job);
-	/* it may have added children since, to do that */
+	const TimestampTz met_at = cancellation_met_at(news.job);
+	/* later children are part of its compensation */
 	const auto is_spared = [&](const JobLink &link) {
 		JobStep of_link;
 
-		return compensates && step_find(&batch->finder.steps, link.job, link.step, &of_link) &&
-			   !of_link.has_outcome("cancelled");
+		return met_at != DT_NOEND && step_find(&batch->finder.steps, link.job, link.step, &of_link) &&
+			   of_link.created_at > met_at;
 	};
 	const auto cancel = [&](const JobLink &link) {
-		return link.need_end != nullptr || is_spared(link) || cancel_need(batch, news, link);
+		return (link.need_end != nullptr && !link.is_late()) || is_spared(link) || cancel_need(batch, news, link);
 	};
 	IndexScan scan;
 
@@ -389,6 +371,10 @@ news_batch_close(NewsBatch *batch)
 					  [](const JobNews &a, const JobNews &b) { return core::uuid7_less(a.job.id, b.job.id); });
 	for (const JobNews &news : batch->resumptions)
 		if (!try_to_change(batch, news, [&] { return job_try_resume(news.job, news.from_step); }))
+			put_off(news);
+	for (const JobNews &news : batch->revivals)
+		if (!try_once(batch, news, "revive cancelled", "Retry or cancel it again, so that it cleans up.",
+					  [&] { job_revive_to_compensate(news.job); }))
 			put_off(news);
 	batch->tallies.destroy();
 	table_writer_close(&batch->links);

@@ -32,6 +32,7 @@ struct NewsBatch
 	TableWriter links;
 	LocalHash<StepTally, StepKey> tallies;
 	LocalArray<JobNews> resumptions;
+	LocalArray<JobNews> revivals;
 	int work; /* in links */
 
 	/* It then has taken some ten milliseconds, for which timers wait. */

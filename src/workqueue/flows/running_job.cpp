@@ -75,6 +75,8 @@ running_job_lock(RunningJob *running, bool compensates)
 				 errmsg("job %s is locked, probably by its handler's own transaction", uuid_text(running->message_id)),
 				 errdetail("It could not be locked within queen.flush_timeout."),
 				 errhint("Make this call in that transaction, or after it has ended.")));
+	/* a handler's EXCEPTION block may have undone the request */
+	compensates = step_watch_compensates(running->message_id, compensates);
 	if (is_locked && compensates && (running->reader.row.flow & flow_compensates) == 0)
 	{
 		MessageRow row = running->reader.row;
@@ -85,8 +87,8 @@ running_job_lock(RunningJob *running, bool compensates)
 							errmsg("the option \"cancellable\" needs version 2.0 of the extension"),
 							errhint("Run ALTER EXTENSION queen UPDATE.")));
 		row.flow |= flow_compensates;
+		step_watch_ignore_cancellations();
 		replace_row(running, &row);
-		step_watch_note_compensates();
 	}
 	return is_locked && !delivery_end_if_cancelled(&running->reader) && found(running);
 }
@@ -131,6 +133,13 @@ running_job_add_own_attempts(RunningJob *running, int32 of_step)
 										 job_headers_anew(message_row_headers(&running->reader.row)));
 
 	(void) running_job_limit_attempts(running, of_step + own - 1, false);
+}
+
+void
+running_job_note_steps(RunningJob *running)
+{
+	if (MessageRow row = running->reader.row; (row.flow & flow_has_steps) == 0)
+		replace_row(running, &row);
 }
 
 void

@@ -39,6 +39,9 @@ bool running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is
 /* Let the locked job have its own attempts after those of its step. */
 void running_job_add_own_attempts(RunningJob *running, int32 of_step);
 
+/* The locked job has steps now. Unlike the next function, this leaves the reader fit for further calls. */
+void running_job_note_steps(RunningJob *running);
+
 /* The locked job's delivery goes on, and it has steps now. With resets_attempts, this attempt counts as its first. */
 void running_job_go_on(RunningJob *running, bool resets_attempts = false);
 

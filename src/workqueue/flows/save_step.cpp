@@ -57,11 +57,11 @@ queen_save_step(PG_FUNCTION_ARGS)
 	step_check_result(result);
 	if (running_job_lock(&running))
 	{
-		/* a step that has used up its own attempts must leave some to what follows */
-		const bool resets =
-			!name.is_failure || job_header_count(message_row_headers(&running.reader.row), step_attempts_header) != 0;
+		const bool is_limited = job_header_count(message_row_headers(&running.reader.row), step_attempts_header) != 0;
+		/* a step that has used up its own attempts must leave some to what follows, but one aside may be another */
+		const bool resets = is_limited ? !json_option_flag(aside) : !name.is_failure;
 
-		step_watch_go_on(running.job, running.step);
+		step_watch_go_on(&running);
 		if (!name.is_failure && (running.reader.row.flow & flow_has_steps) != 0)
 			step_watch_replay(running.job, running.step);
 

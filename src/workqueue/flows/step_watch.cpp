@@ -11,8 +11,6 @@
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
-#include "workqueue/end/ending.h"
-#include "workqueue/flows/running_job.h"
 #include "workqueue/flows/step_way.h"
 
 namespace queen
@@ -145,7 +143,7 @@ raise_if_decided(StepWatch *watch)
 void
 check_way(StepWatch *watch, const JobRef &job, const char *step)
 {
-	StepWatch::Replay *replay = watch->replays.find(job.id);
+	StepWatch::Job *replay = watch->jobs.find(job.id);
 
 	for (; replay != nullptr && replay->reached < replay->owed.count; replay->reached++)
 		if (const StepWatch::Owed &owed = replay->owed.items[replay->reached];
@@ -161,21 +159,61 @@ check_way(StepWatch *watch, const JobRef &job, const char *step)
 		}
 }
 
-void
-owe_way_after(StepWatch *watch, const JobRef &job, const JobStep &failure, const char *failed)
+StepWatch::Job *
+job_of(StepWatch *watch, const core::Uuid &id)
 {
-	StepWatch::Replay *replay = watch->replays.find(job.id);
+	if (watch->jobs.table == nullptr)
+		watch->jobs.create("queen watched jobs", watch->context);
+	return watch->jobs.enter(id);
+}
 
-	if (replay == nullptr)
+/* A rollback undoes the latest. Returns the first of those. */
+StepWatch::Seen *
+first_undone(const StepWatch::Job *job)
+{
+	StepWatch::Seen *first = job->seen.end();
+
+	while (first != job->seen.begin() && !TransactionIdIsCurrentTransactionId(first[-1].xid))
+		first--;
+	return first;
+}
+
+void
+write_again(const JobStep &seen)
+{
+	JobStep step;
+
+	if (step_lock(seen.job, seen.name, true, &step) == StepLock::missing)
+	{
+		/* the block has also undone its children, or its signal */
+		if (seen.total == 0 && !seen.has_outcome("signalled") && seen.kind != StepKind::needs)
+			(void) step_insert(seen);
+	}
+	else if (step.outcome == nullptr || step.has_outcome(JobStep::unread) || seen.has_outcome("cancelled"))
+	{
+		step.outcome = seen.outcome;
+		step.failure = seen.failure;
+		step.created_at = seen.created_at;
+		step.written_at = seen.written_at;
+		step_update(step);
+	}
+}
+
+void
+restore(StepWatch::Job *job, RunningJob *running)
+{
+	StepWatch::Seen *seen = first_undone(job);
+
+	if (seen == job->seen.end() || !running_job_lock(running, job->compensates))
 		return;
-
-	const JobStep *known = std::ranges::lower_bound(replay->steps, failure.ended_at(), {}, &JobStep::ended_at);
-
-	while (known != replay->steps.end() && strcmp(known->name, failure.name) != 0)
-		known++;
-	if (known != replay->steps.end())
-		for (const char *step : way_after(replay->steps, known))
-			append_for_call(watch, &replay->owed, {step, failed});
+	for (; seen != job->seen.end(); seen++)
+	{
+		write_again(seen->step);
+		seen->xid = GetCurrentTransactionId();
+		if (seen->step.has_outcome("cancelled") && job->compensates)
+			running_job_begin_compensation(running);
+	}
+	running_job_note_steps(running);
 }
 
 bool
@@ -193,20 +231,12 @@ has_written_since_wait(const StepWatch *watch)
 const char *
 step_watch_add_job(StepWatch *watch, const JobRef &job)
 {
-	MemoryContext caller = MemoryContextSwitchTo(watch->context);
+	const LocalArray<JobStep> steps = steps_of_job(job);
 
-	if (watch->replays.table == nullptr)
-	{
-		watch->replays.create("queen replays");
-		watch->reached.create("queen steps reached");
-	}
-
-	StepWatch::Replay *replay = watch->replays.enter(job.id);
-
-	replay->steps = steps_of_job(job);
-	steps_sort(&replay->steps);
-	MemoryContextSwitchTo(caller);
-	return wait_that_woke(replay->steps);
+	if (watch->reached.table == nullptr)
+		watch->reached.create("queen steps reached", watch->context);
+	job_of(watch, job.id)->last = way_end(steps);
+	return wait_that_woke(steps);
 }
 
 void
@@ -247,29 +277,36 @@ step_watch_check_wait(StepWatch *watch)
 void
 step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt)
 {
-	const StepWatch::Replay *replay = watch->replays.find(uuid_from_datum(UUIDPGetDatum(id)));
+	StepWatch::Job *job = watch->jobs.find(uuid_from_datum(UUIDPGetDatum(id)));
 	RunningJob running = {id, receipt};
 
 	raise_if_decided(watch);
-	if (replay == nullptr || replay->reached == replay->owed.count)
+	if (job == nullptr || (job->reached == job->owed.count && first_undone(job) == job->seen.end()))
 		return;
 	receipt_reader_open(&running.reader);
 	/* it may be waiting, or have a verdict of its own */
 	if (running_job_find(&running))
+	{
 		check_way(watch, running.job, nullptr);
+		restore(job, &running);
+	}
 	receipt_reader_close(&running.reader);
 }
 
 void
 step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt)
 {
+	const core::Uuid key = uuid_from_datum(UUIDPGetDatum(id));
+	const StepWatch::Job *job = watch->jobs.find(key);
+	const bool compensates = job != nullptr && job->compensates;
+	const bool is_past = watch->counted.is_past && watch->counted.job.id == key && watch->retried == nullptr;
 	RunningJob running = {id, receipt};
 
-	if (!watch->compensates && !watch->counted.is_past)
+	if (!compensates && !is_past)
 		return;
 	receipt_reader_open(&running.reader);
 	/* the step's limit is back in the row, but the error is not the step's */
-	if (running_job_lock(&running, watch->compensates) && watch->counted.is_past && watch->retried == nullptr)
+	if (running_job_lock(&running, compensates) && is_past)
 		running_job_add_own_attempts(&running, watch->counted.limits.max_attempts);
 	receipt_reader_close(&running.reader);
 }
@@ -325,10 +362,10 @@ step_watch_check_way(const JobRef &job, const char *step)
 bool
 step_watch_is_replaying(const JobRef &job)
 {
-	const StepWatch::Replay *replay = current_watch != nullptr ? current_watch->replays.find(job.id) : nullptr;
-	const char *last = replay != nullptr ? way_end(replay->steps) : nullptr;
+	const StepWatch::Job *known = current_watch != nullptr ? current_watch->jobs.find(job.id) : nullptr;
 
-	return last != nullptr && current_watch->reached.find(hash_of_step(job, last)) == nullptr;
+	return known != nullptr && known->last != nullptr &&
+		   current_watch->reached.find(hash_of_step(job, known->last)) == nullptr;
 }
 
 bool
@@ -359,14 +396,19 @@ step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, 
 		watch->counted = watch->limited;
 }
 
-void
-step_watch_note_compensates()
+bool
+step_watch_compensates(const pg_uuid_t *id, bool asks)
 {
-	if (current_watch == nullptr)
-		return;
-	/* whoever cancels the job cannot see that yet, and would have the call stopped */
-	current_watch->ignore_cancellations();
-	current_watch->compensates = true;
+	if (current_watch == nullptr || (!asks && current_watch->jobs.table == nullptr))
+		return asks;
+	return job_of(current_watch, uuid_from_datum(UUIDPGetDatum(id)))->compensates |= asks;
+}
+
+void
+step_watch_ignore_cancellations()
+{
+	if (current_watch != nullptr)
+		current_watch->ignore_cancellations();
 }
 
 int32
@@ -383,8 +425,39 @@ step_watch_note_failure(const JobRef &job, const char *step)
 }
 
 void
-step_watch_go_on(const JobRef &job, const char *step)
+step_watch_note_seen(const JobStep &step)
 {
+	StepWatch *watch = current_watch;
+
+	if (watch == nullptr || GetCurrentTransactionNestLevel() <= watch->nest_level)
+		return;
+
+	StepWatch::Job *job = job_of(watch, step.job.id);
+	MemoryContext caller = MemoryContextSwitchTo(watch->context);
+	/* after a look, which restores nothing, it must not hide those that are undone */
+	const bool hides = first_undone(job) != job->seen.end();
+	JobStep copy = step;
+
+	copy.name = pstrdup(step.name);
+	copy.outcome = pstrdup(step.outcome);
+	copy.failure = step.failure != nullptr ? pstrdup(step.failure) : nullptr;
+	copy.result = step.kind == StepKind::marker && step.result != 0 ? datumCopy(step.result, false, -1) : 0;
+	job->seen.append({copy, hides ? InvalidTransactionId : GetCurrentTransactionId()});
+	MemoryContextSwitchTo(caller);
+}
+
+void
+step_watch_restore(RunningJob *running)
+{
+	if (StepWatch::Job *job = current_watch != nullptr ? current_watch->jobs.find(running->job.id) : nullptr)
+		restore(job, running);
+}
+
+void
+step_watch_go_on(RunningJob *running)
+{
+	const JobRef job = running->job;
+	const char *step = running->step;
 	StepWatch *watch = current_watch;
 	const ErrorData *last_error = nullptr;
 	int kept = 0;
@@ -392,6 +465,7 @@ step_watch_go_on(const JobRef &job, const char *step)
 	if (watch == nullptr)
 		return;
 	raise_if_decided(watch);
+	step_watch_restore(running);
 	step_watch_reach(job, step);
 	for (StepWatch::Write write : watch->writes)
 	{
@@ -407,7 +481,10 @@ step_watch_go_on(const JobRef &job, const char *step)
 			append_for_call(watch, &watch->failures, {job, write.name.base});
 		}
 		if (is_undone)
+		{
 			insert_failure(&write);
+			running_job_note_steps(running);
+		}
 		watch->writes.items[kept++] = write;
 	}
 	watch->writes.count = kept;
@@ -436,7 +513,9 @@ step_watch_replay(const JobRef &job, const char *step)
 	const char *failed = MemoryContextStrdup(watch->context, step);
 
 	append_for_call(watch, &watch->failures, {job, failed, message});
-	owe_way_after(watch, job, saved, failed);
+	/* only the next step, since a function does not say which later ones are inside others */
+	if (saved.next != nullptr && *saved.next != '\0' && watch->reached.table != nullptr)
+		append_for_call(watch, &job_of(watch, job.id)->owed, {MemoryContextStrdup(watch->context, saved.next), failed});
 	ereport(ERROR, (errcode(MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4])), errmsg("%s", message),
 					detail != nullptr ? errdetail("%s", detail) : 0, hint != nullptr ? errhint("%s", hint) : 0,
 					add_saved_names(failure)));

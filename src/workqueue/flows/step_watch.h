@@ -5,6 +5,7 @@
 #define QUEEN_WORKQUEUE_FLOWS_STEP_WATCH_H
 
 #include "server/memory/containers.h"
+#include "workqueue/flows/running_job.h"
 #include "workqueue/steps/step_names.h"
 #include "workqueue/steps/step_rows.h"
 
@@ -47,13 +48,21 @@ struct StepWatch
 		const char *failed;
 	};
 
-	/* A job that had steps before the call. */
-	struct Replay
+	/* An outcome that the function has read, and that an EXCEPTION block may roll back. */
+	struct Seen
+	{
+		JobStep step;
+		TransactionId xid;
+	};
+
+	struct Job
 	{
 		core::Uuid id;
-		LocalArray<JobStep> steps;
+		const char *last; /* the furthest step of earlier calls */
 		LocalArray<Owed> owed;
 		int reached; /* of those */
+		LocalArray<Seen> seen;
+		bool compensates; /* it has asked for that in this call */
 	};
 
 	struct Reached
@@ -87,11 +96,10 @@ struct StepWatch
 	int nest_level;
 	LocalArray<Write> writes;
 	LocalArray<Failure> failures;
-	LocalHash<Replay, core::Uuid> replays;
+	LocalHash<Job, core::Uuid> jobs;
 	LocalHash<Reached> reached; /* hashes of the jobs and names that the function has come to */
 	Limited limited;
 	Limited counted;	/* the same, among those with max_attempts */
-	bool compensates;	/* a job has asked for that in this call */
 	ErrorData *retried; /* this and the next one decide the outcome, even if the function catches their errors */
 	const char *strayed;
 	const char *unreached; /* the wait that woke the job, until the function comes back to it */
@@ -117,7 +125,7 @@ void step_watch_check_wait(StepWatch *watch);
 /* After any call: raise what the function must not catch, and refuse to complete a job that has left its way. */
 void step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt);
 
-/* After a call for this job has been rolled back: keep what it has asked for. */
+/* After the call has been rolled back, for each of its jobs: keep what it has asked for. */
 void step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt);
 
 /* Would each retry of the call end in this error? Then its hint names the way out. */
@@ -128,7 +136,11 @@ bool step_watch_is_of_queue(Name queue);
 
 /* The function comes to a step or wait. If it goes on to one, its job is locked, and the failures that it has caught are saved. */
 void step_watch_reach(const JobRef &job, const char *step);
-void step_watch_go_on(const JobRef &job, const char *step);
+void step_watch_go_on(RunningJob *running);
+
+/* The function has read this outcome. If a block undoes it, the second function, or going on, writes it again. */
+void step_watch_note_seen(const JobStep &step);
+void step_watch_restore(RunningJob *running);
 
 /* That step or wait is new. 55000 if earlier runs went another way after a failure. */
 void step_watch_check_way(const JobRef &job, const char *step);
@@ -144,7 +156,11 @@ const char *step_watch_limited_step(const JobRef &job);
 /* Apply them until the function goes on. Outside a handler, a time limit raises 0A000. */
 void step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, bool is_last);
 
-void step_watch_note_compensates();
+/* Returns whether the job has asked to compensate, now or earlier in the call. */
+bool step_watch_compensates(const pg_uuid_t *id, bool asks);
+
+/* Whoever cancels a job cannot see its new request yet, and would have the call stopped. */
+void step_watch_ignore_cancellations();
 
 /* The number of the step's next failure, and counting a cancellation as that. */
 int32 step_watch_next_failure(const JobRef &job, const char *step);

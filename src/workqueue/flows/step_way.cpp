@@ -5,8 +5,6 @@
  */
 #include "workqueue/flows/step_way.h"
 
-#include <algorithm>
-
 #include "workqueue/steps/step_names.h"
 
 namespace queen
@@ -22,12 +20,6 @@ is_on_the_way(const JobStep &step)
 }
 
 } // namespace
-
-void
-steps_sort(LocalArray<JobStep> *steps)
-{
-	std::ranges::sort(*steps, {}, [](const JobStep &it) { return std::pair(it.ended_at(), it.created_at); });
-}
 
 LocalArray<const char *>
 way_after(const LocalArray<JobStep> &steps, const JobStep *failure)

@@ -9,10 +9,7 @@
 namespace queen
 {
 
-/* In the order in which they ended. */
-void steps_sort(LocalArray<JobStep> *steps);
-
-/* What a replay must come to after this failure, which is one of the sorted steps, and before the next. */
+/* What a replay must come to after this failure, which is one of these steps in the order of their ends, and before the next. */
 LocalArray<const char *> way_after(const LocalArray<JobStep> &steps, const JobStep *failure);
 
 /* The furthest step or wait, or null. */

@@ -36,7 +36,9 @@ inline void
 job_move_from_dead(PutTarget *target, const WorkMessage &job, bool out_of_order)
 {
 	job_notes_clear(target->queue.log_id, job.id);
-	(out_of_order ? work_dedup_reclaim : work_dedup_insist)(target, job.dedup_hash, job.id);
+	/* one that compensates has given its key up */
+	if ((job.flow & flow_cancelled) == 0)
+		(out_of_order ? work_dedup_reclaim : work_dedup_insist)(target, job.dedup_hash, job.id);
 	put_message(target, &job);
 	if (job.flow == 0)
 		return;
