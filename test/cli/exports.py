@@ -20,7 +20,7 @@ OPTIONS = {
     "work": {"visibility_timeout": ["1 h 0.000001 s"], "max_delivery_attempts": [2, 3, 100],
              "message_ttl": ["off", "7 days", "30 days"], "on_expiry": ["delete", "dead"], "keep_finished": ["1 day"],
              "max_in_flight_per_key": [10**6], "rate_limit_per_key": [10**6], "rate_interval_per_key": ["1 day"],
-             "dedup_until": ["delivered", "done", "window"]},
+             "dedup_until": ["delivered", "done", "window"], "rate_counts": ["deliveries", "jobs"]},
     "log": {"lease_time": ["1 h"], "max_deliveries": [2, 50], "compression": ["none", "zstd:9"],
             "delayed_processing": [0], "window_buffer": [0], "window_batch": [7], "dedup": ["drop"],
             "retention": ["off", "90 days"], "completed_retention": ["off", "3 days"], "group_expiry": ["5 days"]},

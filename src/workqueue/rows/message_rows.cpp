@@ -65,6 +65,17 @@ count_delete(const MessageTable *messages, const MessageRow *row)
 	count(messages, row, row->in_flight ? 0 : -1, row->in_flight ? -1 : 0);
 }
 
+/* A row in the side line is under a second mark. */
+void
+note_side_line(const MessageTable *messages, const MessageRow *row, int64 queue_id, uint32 count,
+			   void (*note)(const MarkKey *, int64, int64, uint32))
+{
+	const MarkKey key = {messages->install_id, row->log_id, row->priority, MarkedIndex::side_line};
+
+	if (!row->in_flight && row->order >= side_line_orders)
+		note(&key, row->order, queue_id, count);
+}
+
 /*
  * Note that a rollback restores the row. Call this before writing it, because the write may fail after other scans have
  * skipped the row. If the row is not written after all, a rollback merely lowers a mark and wakes a waiter needlessly.
@@ -77,6 +88,7 @@ note_gone(const MessageTable *messages, const MessageRow *row, int64 queue_id)
 
 	Assert(messages->writing);
 	scan_mark_note_taken(&key, message_key(row), queue_id);
+	note_side_line(messages, row, queue_id, 1, scan_mark_note_taken);
 	/* the cleaner's mark also rises past locked rows */
 	scan_mark_note_taken(&expiry, row->expires_at, 0);
 }
@@ -88,6 +100,7 @@ note_there(const MessageTable *messages, const MessageRow *row, int64 queue_id, 
 	const MarkKey key = message_mark(messages, row);
 
 	scan_mark_note_inserted(&key, message_key(row), queue_id, count);
+	note_side_line(messages, row, queue_id, count, scan_mark_note_inserted);
 }
 
 void

@@ -63,6 +63,9 @@ inline constexpr int64 orders_of_draw = 65536;
 /* Added to the order of a message with a key, so that scans for the others can stop before these. */
 inline constexpr int64 keyed_orders = INT64CONST(1) << 62;
 
+/* The orders from here on are the side line: see take/side_line.h. */
+inline constexpr int64 side_line_orders = keyed_orders + keyed_orders / 2;
+
 /* What a call has found out about the notes on a range of jobs: see job_notes.h. */
 struct NoteRange
 {

@@ -25,6 +25,7 @@ enum class MarkedIndex : uint8
 	ready,	   /* enqueue_order of a queue's messages of one priority */
 	in_flight, /* visible_at, the same */
 	keyed,	   /* enqueue_order of the messages of one key, whose mark is in the ledger; with key_hash 0, of all keys */
+	side_line, /* enqueue_order from side_line_orders on; these messages are keyed, too */
 	expiry,	   /* expires_at of all messages: log_id and priority are 0 */
 	none,	   /* by message_id, which needs no mark */
 };

@@ -122,12 +122,11 @@ choose_place_in_line(const Take *take, MessageRow *row)
 	TimestampTz not_before;
 
 	Assert(row->in_flight && row->key_hash != 0);
-	/* rollbacks are counted under the job's order */
-	if (failed_delivery_message(install_id, row->log_id, row->order, false, &not_before) > 0)
-		return;
 	if (job_is_past_rates(take->queue, row))
 		row->order = side_line_draw_order(row->key_hash);
-	else if (is_first_retry(row))
+	/* rollbacks are counted under the job's order */
+	else if (is_first_retry(row) ||
+			 failed_delivery_message(install_id, row->log_id, row->order, false, &not_before) > 0)
 		return;
 	else if (lead_of(take, row) + cost <= max_retry_lead)
 		return retry_lead_add(install_id, row, test_mode.is_on ? 0 : cost);

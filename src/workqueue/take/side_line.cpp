@@ -29,27 +29,39 @@ section_start(int64 section)
 	return side_line_orders + section * orders_of_section;
 }
 
-/* Take the jobs whose orders are in [from, to). A key that is refused costs one row. */
-void
-take_sections(Take *take, IndexScan *rows, int16 priority, int64 from, int64 to)
+/* Take the jobs whose orders are in [from, to), and return the first order that is left. A refused key costs one row. */
+int64
+take_sections(Take *take, MarkedScan *marked, IndexScan *rows, int64 from, int64 to)
 {
 	const auto seek = [&](int64 order) {
-		index_scan_start(rows, {take->queue->log_id, priority, {key_from, order}, {key_below, to}});
+		index_scan_start(rows, {marked->key.log_id, marked->key.priority, {key_from, order}, {key_below, to}});
 	};
+	int64 left = core::mark_nothing;
 	int vain = 0;
 
-	for (seek(from); !is_done(take) && index_scan_next(rows);)
+	if (from >= to)
+		return left;
+	for (seek(from); !is_done(take) && vain < max_vain_rows;)
 	{
+		if (!index_scan_next(rows))
+			return left;
+
 		const int64 order = slot_int8(rows->slot, message_col_order);
 		const int64 before = take->taken.count;
 		RowOutcome outcome;
 
+		marked_scan_reached(marked);
 		with_row_context(take->per_row, [&] { outcome = take_row(take, rows->slot, rows->snapshot); });
-		if (take->taken.count == before && ++vain == max_vain_rows)
-			return look_again_at(take, take->now + side_line_retry);
+		from = order + 1;
+		vain += take->taken.count == before;
+		if (outcome != RowOutcome::gone)
+			left = Min(left, order);
 		if (outcome == RowOutcome::refused)
 			seek(order - order % orders_of_section + orders_of_section);
 	}
+	if (vain == max_vain_rows)
+		look_again_at(take, take->now + side_line_retry);
+	return Min(left, from);
 }
 
 } // namespace
@@ -63,22 +75,28 @@ side_line_draw_order(int64 key)
 void
 side_line_take(Take *take, int16 priority)
 {
-	const MarkKey keyed = {take->messages.install_id, take->queue->log_id, priority, MarkedIndex::keyed};
+	const MarkKey key = {take->messages.install_id, take->queue->log_id, priority, MarkedIndex::side_line};
+	MarkedScan marked;
+	IndexScan rows;
 
-	if (!rates_count_jobs(take->queue) || is_done(take) || marked_scan_peek(&keyed) == core::mark_nothing)
+	if (!rates_count_jobs(take->queue) || is_done(take) || marked_scan_peek(&key) == core::mark_nothing)
 		return;
 	/* the snapshot must see what this call has taken and lined up */
 	message_table_flush(&take->messages);
+	marked_scan_begin(&marked, &key);
 
-	const int64 first =
-		section_start(test_mode.is_on ? 0 : (int64) pg_prng_uint64_range(&pg_global_prng_state, 0, side_sections - 1));
+	const uint64 section = test_mode.is_on ? 0 : pg_prng_uint64_range(&pg_global_prng_state, 0, side_sections - 1);
+	const int64 lowest = Max(marked.from, side_line_orders);
+	const int64 first = Max(lowest, section_start((int64) section));
 	Snapshot snapshot = register_latest_snapshot();
-	IndexScan rows;
 
 	message_scan_open(&rows, &take->messages, MarkedIndex::ready, snapshot);
-	take_sections(take, &rows, priority, first, section_start(side_sections));
-	take_sections(take, &rows, priority, side_line_orders, first);
+
+	const int64 left_above = take_sections(take, &marked, &rows, first, core::mark_nothing);
+	const int64 left_below = take_sections(take, &marked, &rows, lowest, first);
+
 	index_scan_close(&rows);
+	marked_scan_end(&marked, Min(left_above, left_below));
 	UnregisterSnapshot(snapshot);
 	message_table_flush(&take->messages);
 }

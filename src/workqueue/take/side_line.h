@@ -11,9 +11,6 @@ namespace queen
 
 struct Take;
 
-/* The side line is the orders from here on. */
-inline constexpr int64 side_line_orders = keyed_orders + keyed_orders / 2;
-
 inline bool
 rates_count_jobs(const QueueRow *queue)
 {

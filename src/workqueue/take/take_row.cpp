@@ -136,8 +136,7 @@ key_in(TupleTableSlot *slot)
 RowOutcome
 refuse(Take *take, TupleTableSlot *slot, const MessageRow *row)
 {
-	if (!row->in_flight || take->at_limit ||
-		!(only_new_jobs_are_refused(take) || (take->past_rate && ++take->refusals > max_retries)))
+	if (!row->in_flight || take->at_limit || !(only_new_jobs_are_refused(take) || take->past_rate))
 		return RowOutcome::refused;
 	take->set_aside++;
 	return line_up(take, slot);

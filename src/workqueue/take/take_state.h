@@ -49,7 +49,6 @@ struct Take
 	Admission admission;
 	bool at_limit;	/* of the whole queue */
 	bool past_rate; /* the queue's rate is used up, and the call goes on for the jobs that it does not count */
-	int refusals;	/* of due jobs since then */
 	int set_aside;	/* due jobs that were lined up after a refusal */
 	MemoryContext per_row;
 	KeyRotation *rotation;			 /* while retries are collected for it */
