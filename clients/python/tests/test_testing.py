@@ -129,7 +129,7 @@ def test_run_jobs_ignores_rate_limits(conn, q, jobs):
 
 def test_run_jobs_runs_consumers_of_committed_and_uncommitted_events(db, q, other, table, jobs):
     batches = []
-    jobs.work(other.name)(lambda job: pg_queen.push(db, q.name, job.message))
+    jobs.work(other.name)(lambda job: str(pg_queen.push(db, q.name, job.message)))
     jobs.consume_batch(q.name, group="batches")(lambda events: batches.extend(it.message for it in events))
 
     @jobs.consume(q.name, transaction=db)

@@ -243,7 +243,7 @@ async def _run_jobs(
                 await run(_calls.run_job(queue, job.id))
     # A job that has failed or is postponed runs again only after Retry(0). So the count does not depend on the speed of
     # the test, and Postpone(0) does not run forever.
-    resting: set[str] = set()
+    resting: set[tuple[str | None, str]] = set()
     taken_again: list[HandlerLease] = []
     count, before = 0, -1
     try:
@@ -263,9 +263,9 @@ async def _run_jobs(
     return count
 
 
-def _next_id(lease: HandlerLease) -> str:
-    """The id of the job, or of the first message that is not done."""
-    return lease.taken.get("id") or lease.contents[min(lease.done, lease.size - 1)].id
+def _next_id(lease: HandlerLease) -> tuple[str | None, str]:
+    """The group, and the id of the job or of the first message that is not done."""
+    return lease.handler.group, lease.taken.get("id") or lease.contents[min(lease.done, lease.size - 1)].id
 
 
 def _attempts_in(lease: HandlerLease) -> int:

@@ -221,6 +221,25 @@ def test_a_branch_that_gather_leaves_behind_is_cancelled_too(q, jobs, drain, ord
     assert order.outcome == ("cancelled", ["refund"])
 
 
+def test_an_early_signal_saves_a_failure_and_asks_for_cleanup(q, jobs, drain, order):
+    @jobs.work(q.name)
+    def handler(job):
+        with suppress(KeyError):
+            job.step("reserve", lambda: fail(KeyError(order.done.append("reserve"))))
+        with job.cancellable():
+            job.wait_for_signal("approval")
+        if job.attempt == 1:
+            raise Retry(HOUR)
+        order.step(job, "refund")
+
+    order.place()
+    order.signal("approval")
+    drain()
+    order.cancel()
+    drain()
+    assert order.done == ["reserve", "refund"]
+
+
 def test_any_error_passes_through_the_block():
     @dataclass(frozen=True)
     class Declined(Exception):

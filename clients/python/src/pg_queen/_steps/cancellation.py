@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from contextvars import ContextVar
 
-from .branches import let_results_arrive
-
 
 class Cleanup:
     """Begins when the handler gets Cancelled. From then on it may compensate, even inside a block."""
@@ -15,27 +13,22 @@ class Cleanup:
         self.unaware: set[object] = set(asyncio.all_tasks()) if asyncio._get_running_loop() else set()
         """The tasks from before, until they get Cancelled themselves."""
 
-    async def has_left_behind(self, caller: object, blocks: list[Block]) -> bool:
+    def is_pending_for(self, caller: object, blocks: list[Block]) -> bool:
         """asyncio.gather lets the other branches go on after an error. They must not ship what the handler refunds."""
-        if caller not in self.unaware:
-            return False
-        await let_results_arrive()
-        return any(it.has_ended for it in blocks)
+        return caller in self.unaware and any(it.task is not caller for it in blocks)
 
 
 class Block:
     """A Job.cancellable(). contextlib.contextmanager would fail on an error that is a frozen dataclass."""
 
-    has_ended = False
-
     def __init__(self, owner: object) -> None:
         self.owner = owner
 
     def __enter__(self) -> None:
+        self.task = asyncio._get_running_loop() and asyncio.current_task()
         self._token = BLOCKS.set((*BLOCKS.get(), self))
 
     def __exit__(self, *_: object) -> None:
-        self.has_ended = True
         BLOCKS.reset(self._token)
 
 

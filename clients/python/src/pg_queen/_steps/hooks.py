@@ -36,6 +36,8 @@ class Framework:
 class Mishaps(Protocol):
     """What a test wants to happen when a job comes to a new step or an unfinished wait."""
 
+    cancel_at: str | None
+
     def cancels(self, job_id: str, point: Point) -> bool: ...
 
     def times_out(self, job_id: str, point: Point, is_wait: bool) -> bool: ...

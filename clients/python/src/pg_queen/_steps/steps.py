@@ -70,9 +70,7 @@ def _claiming(
     async def claimed(self: Steps, name: str, is_async: bool, /, *args: P.args, **kwargs: P.kwargs) -> T:
         site = self.branches.site(self.current_step is not None)
         if BLOCKS.get() and not site.is_nested and (blocks := [it for it in BLOCKS.get() if it.owner is self]):
-            site.is_cancellable = not self.cleanup or (
-                is_async and await self.cleanup.has_left_behind(site.caller, blocks)
-            )
+            site.is_cancellable = not self.cleanup or self.cleanup.is_pending_for(site.caller, blocks)
         while is_async and self.waits_in_progress:
             await asyncio.sleep(PAUSE)
         has_ended = self.end or self.refusal or self.retried or self.branches.is_closed
@@ -134,7 +132,6 @@ class Steps(Store):
     _rounds: dict[str, int] = field(default_factory=dict)  # the names in use; 0 unless it is that of a signal
     _failures: Failures = field(default_factory=Failures)
     _sites: dict[str, Site] = field(default_factory=dict)  # of the steps in progress
-    _used_up: str | None = None  # the step whose last attempt has failed, until that failure is saved
     _transactions: tuple[Transaction, ...] = ()  # of the steps in progress
     _late_calls: int = 0
 
@@ -169,7 +166,8 @@ class Steps(Store):
                 await self._go_on((name, 1), is_async, site)
             if self.is_stopping() and not (self.is_in_batch or site.is_nested):
                 self._unwind("stopped")
-            if self.run and (site.is_cancellable or limits.max_attempts):
+            # A test may have just cancelled a job that has not asked for cleanup.
+            if self.run and (site.is_cancellable or limits.max_attempts or (self.test and self.test.mishaps.cancel_at)):
                 await self._begin(name, is_async, site, limits.max_attempts)
             if self.test and self.test.mishaps.times_out(self.job_id, (name, 1), False):
                 work = partial(self._time_out, overrun(name, limits.seconds), is_async)
@@ -181,7 +179,7 @@ class Steps(Store):
             finally:
                 del self._sites[name]
             self.has_worked = True
-            if self.run:
+            if self.run and not (self._sites and any(it.is_last is not None for it in self._sites.values())):
                 self._set_last(self.has_one_attempt)  # the attempts count anew
         return unpack(name, unseal(self.codec, stored))
 
@@ -352,6 +350,8 @@ class Steps(Store):
             self._unwind("lost")
         if answer == "cancelled":
             self.commits.note(name, earlier, True, number)
+            for failure in [it for it in self._failures.unsaved if it.step == name]:
+                await self._save_failure(failure, is_async, None)
             self._failures.add_saved(Failure(name, number, error := self._cancellation(site), site))
             raise error
         if max_attempts:
@@ -382,7 +382,6 @@ class Steps(Store):
             await self._save_failures(point, is_async, site)
         if self.test and self.test.mishaps.cancels(self.job_id, point):
             await self._run(cancel_job(self.queue, self.job_id), is_async)
-            await self._look(point[0], is_async, round=point[1])  # the job is lost unless it has asked for cleanup
 
     async def _check_way(self, point: Point, is_async: bool, site: Site) -> None:
         for _ in range(PATIENCE):  # another branch may still be on its way from its failure
@@ -410,19 +409,21 @@ class Steps(Store):
             await _pause(PAUSE, is_async)
         self._check_goes_on()
         for failure in passed():
-            text = str(seal(self.codec, pack_error(failure.error, failure.seconds))[0])
-            earlier = self.commits.before(failure.step)
-            options: dict[str, Any] = {"failure": failure.number, **_aside(failure.site)}
-            if failure.site.caller == site.caller and not (failure.site.is_nested or site.is_nested):
-                options["next"] = {"step": point[0], "round": point[1]}
-            saved = await self._run(self._saving(failure.step, text, **options), is_async)
-            self.commits.note(failure.step, earlier, bool(saved), failure.number)
-            if not saved:
-                await self._look(failure.step, is_async, "failed", failure=failure.number)
-            self._failures.unsaved = tuple(it for it in self._failures.unsaved if it is not failure)
-            if failure.step == self._used_up:
-                self._used_up = None
-                self._set_last(self.has_one_attempt)
+            has_got_it = failure.site.caller == site.caller and not (failure.site.is_nested or site.is_nested)
+            await self._save_failure(failure, is_async, point if has_got_it else None)
+
+    async def _save_failure(self, failure: Failure, is_async: bool, then: Point | None) -> None:
+        text = str(seal(self.codec, pack_error(failure.error, failure.seconds))[0])
+        earlier, options = self.commits.before(failure.step), _options_of(failure.site)
+        if then:
+            options["next"] = {"step": then[0], "round": then[1]}
+        saved = await self._run(self._saving(failure.step, text, failure=failure.number, **options), is_async)
+        self.commits.note(failure.step, earlier, bool(saved), failure.number)
+        if not saved:
+            await self._look(failure.step, is_async, "failed", failure=failure.number)
+        self._failures.unsaved = tuple(it for it in self._failures.unsaved if it is not failure)
+        if failure.site.is_last:
+            self._set_last(self.has_one_attempt)
 
     async def perform(self, name: str, function: Work, own: Transaction | None, is_async: bool, branch: Branch) -> Any:
         """Does the step's work, and returns what is saved."""
@@ -445,7 +446,6 @@ class Steps(Store):
                     self._set_last(site.is_last)  # another step may have changed it
                     if not site.is_last or isinstance(error, Postpone):
                         self._end_attempt(error, site.is_nested)
-                    self._used_up = name
                 number = self._failures.next_number(name)
                 self._failures.add_unsaved(Failure(name, number, error, site, branch, time.monotonic() - start))
                 raise
@@ -458,7 +458,7 @@ class Steps(Store):
         text = value if own else self._text(name, value)
         try:
             earlier = self.commits.before(name)
-            saved = await self._run(self._saving(name, text, **_aside(site)), is_async) if self.run else text
+            saved = await self._run(self._saving(name, text, **_options_of(site)), is_async) if self.run else text
             self.commits.note(name, earlier, bool(saved))
         except Exception as error:
             if sqlstate(error) == "54000":
@@ -519,7 +519,7 @@ class Steps(Store):
             text = self._text(name, await self._work(name, work, own, is_async), own)
             if self.run and not (self.test and own.is_borrowed):  # only the test's connection may see the job
                 earlier = self.commits.before(name)
-                options = _aside(self._sites[name])
+                options = _options_of(self._sites[name])
                 answer = await run(self._saving(name, text, "json_build_array(result, txid_current())", **options))
                 self.commits.note(name, earlier, bool(answer))
                 own.saved = json.loads(answer) if answer else self._unwind("lost")
@@ -556,24 +556,32 @@ class Steps(Store):
     ) -> tuple[str, Any]:
         self._check_can_wait(name)
         point, ends = (name, options.get("round", 1)), (expected, "timed_out", "cancelled")
-        outcome, stored = await self._recall_wait(point, is_async, ends)
+        if site.is_cancellable:
+            options["cancellable"] = True
+        outcome, stored = await self._recall_wait(point, is_async, site, ends, options)
         if outcome not in ends:
             await self._go_on(point, is_async, site)
             if self.test and outcome == "absent" and self.test.mishaps.times_out(self.job_id, point, True):
                 timeout = 0
-            if site.is_cancellable:
-                options["cancellable"] = True
             outcome, stored = await self._await(name, timeout, is_async, ends, options)
         if outcome == "cancelled":
             raise self._cancellation(site)
         return outcome, stored
 
-    async def _recall_wait(self, point: Point, is_async: bool, ends: tuple[str, ...]) -> tuple[str, Any]:
+    async def _recall_wait(
+        self, point: Point, is_async: bool, site: Site, ends: tuple[str, ...], options: dict[str, Any]
+    ) -> tuple[str, Any]:
         """A branch keeps its turn while it reads a signal, or the speed of that call would decide a race."""
         known = (await self._load(is_async)).get(key := (*point, False))
         is_branch = is_async and current(True) is not self.branches.root
         async with self.branches.turn(known["rank"]) if is_branch and known and known["outcome"] in ends else _AT_ONCE:
-            return await self._recall(key, is_async, "absent", "pending", *ends)
+            if not (known and known.get("large") and known["outcome"] == "signalled"):
+                return await self._recall(key, is_async, "absent", "pending", *ends)
+            # The signal may have come early, and then this wait is new.
+            await self._save_failures(point, is_async, site)
+            if key == self.woken_by:
+                self.woken_by = None
+            return self._read(point[0], await self._run(self.awaiting(point[0], **options), is_async), *ends)
 
     async def _await(
         self, name: str, timeout: Duration | None, is_async: bool, ends: tuple[str, ...], options: dict[str, Any]
@@ -620,8 +628,10 @@ class Steps(Store):
             _, page = await self._look(name, is_async, "ended", "timed_out", after=page["resume_after"])
 
 
-def _aside(site: Site) -> dict[str, Any]:
-    return {"aside": True} if site.is_aside else {}
+def _options_of(site: Site) -> dict[str, Any]:
+    """For saving a step or its failure. Beside others, only a step with its own attempts makes them count anew."""
+    options = {"aside": True} if site.is_aside else {}
+    return options if site.is_last is None else options | {"reset_attempts": True}
 
 
 async def _pause(seconds: float, is_async: bool) -> None:
