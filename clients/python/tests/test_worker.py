@@ -350,4 +350,4 @@ def test_the_pace_is_passed_to_the_server(q, jobs, drain, monkeypatch, statement
     monkeypatch.setenv("QUEEN_PACE", "100")
     jobs.work(q.name)(print)
     drain()
-    assert '"pace_ms":100' in statements[-1]
+    assert '"pace_ms":100' in [it for it in statements if "worker_wait" in it][-1]

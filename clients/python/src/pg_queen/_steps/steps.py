@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import partial
 from shlex import quote
-from typing import Any, Concatenate, NoReturn, ParamSpec, TypeVar
+from typing import Any, Concatenate, NoReturn, ParamSpec, TypeAlias, TypeVar
 from uuid import UUID
 
 from .._blocks import Blocks
@@ -29,13 +29,14 @@ from ..errors import EncodeError, OutcomeUnknown, WrongNode, describe, sqlstate
 from .branches import PATIENCE, PAUSE, Branch, Branches, Site, cancel_later, current, let_results_arrive
 from .cancellation import BLOCKS, Block, Cleanup
 from .failures import Failure, Failures, Point, is_cancellation
-from .hooks import Framework, Test, Work
+from .in_tests import Test
 from .limits import Limits, overrun, within
 from .store import Store, Suspended, json_call
 from .writes import connections_near, has_writes
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Work: TypeAlias = Callable[..., Any]
 
 _ADD_CHILDREN = "SELECT count(*)::text FROM queen.enqueue_children({}, %s::text::jsonb, %s::text::jsonb)"
 _IS_OPEN = "SELECT (txid_status(%s::text::bigint) = 'in progress')::text"
@@ -54,6 +55,23 @@ class JobResult:
     id: UUID
     state: str
     result: Any
+
+
+class Framework:
+    """What an integration adds to the steps of its jobs."""
+
+    own_transaction = "use job.transaction(name, function, using=...), which opens one for the step"
+
+    def perform(
+        self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool, is_async: bool
+    ) -> Awaitable[Any]:
+        return steps.perform(name, work, own, is_async, current(is_async))
+
+    def check_children(self, jobs: list[object]) -> None:
+        pass
+
+    def read_result(self, stored: Any) -> Any:
+        return stored
 
 
 _PLAIN = Framework()
