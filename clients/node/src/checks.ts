@@ -83,3 +83,9 @@ export function textOf(value: unknown): string {
   }
   return text;
 }
+
+export function count(value: number, name: string, most = Infinity, least = 1): number {
+  if (Number.isInteger(value) && value >= least && value <= most) return value;
+  const range = most < Infinity ? `from ${least} to ${most}` : `of at least ${least}`;
+  throw new RangeError(`${name} must be an integer ${range}`);
+}

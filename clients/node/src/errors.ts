@@ -30,11 +30,27 @@ export class Interruption extends Error {
   }
 }
 
+/** A step's work has outlasted its `timeLimit`. It is the `reason` of that work's signal, and then the step's error. */
+export class StepTimeout extends Interruption {
+  override name = 'StepTimeout';
+  readonly step: string;
+
+  /** @internal */
+  constructor(step: string) {
+    super('timeout');
+    this.step = step;
+    this.message = `step "${step}" took longer than its time limit`;
+  }
+}
+
 /** @internal Code that cannot be made safe is refused once, as a dead letter. */
 export class Misplaced extends TypeError {}
 
 /** @internal */
 export class SavedFailure extends Error {}
+
+/** @internal A replay has taken another way after a failure than an earlier run. */
+export class Diverged extends Error {}
 
 export function notInstalled(database?: string, extension = 'queen'): string {
   const where = database === undefined ? 'this database' : `database "${database}"`;

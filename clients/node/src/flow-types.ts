@@ -55,7 +55,14 @@ export type TransactionOf<Source> =
   : any;
 /* eslint-enable @typescript-eslint/no-explicit-any */
 
-export interface TransactionOptions<Source = TransactionSource> {
+export interface StepOptions {
+  /** Replaces the job's limit. The handler sees an error of the step's work only in the last of these attempts. */
+  maxAttempts?: number;
+  /** After this time, `job.signal` fires within the step's work, and the step fails with a `StepTimeout`. */
+  timeLimit?: Duration;
+}
+
+export interface TransactionOptions<Source = TransactionSource> extends StepOptions {
   using: Source;
 }
 

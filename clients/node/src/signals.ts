@@ -34,6 +34,24 @@ export class Waiting extends Postpone {
   }
 }
 
+/** Thrown by a step or wait in `job.cancellable` once the job is cancelled. The handler may then clean up. */
+export class Cancelled extends Error {
+  override name = 'Cancelled';
+
+  /** @internal */
+  constructor(step: string) {
+    super(`the job was cancelled at step "${step}"`);
+  }
+}
+
+/** @internal Is it a `Cancelled`, or caused by one? A group counts only if it hides no other failure. */
+export function isCancellation(thrown: unknown, depth = 5): boolean {
+  if (thrown instanceof Cancelled) return true;
+  const parts: unknown[] = thrown instanceof AggregateError && thrown.errors.length
+    ? thrown.errors : [Object.getOwnPropertyDescriptor(Object(thrown), 'cause')?.value];
+  return depth > 0 && parts.every((part) => isCancellation(part, depth - 1));
+}
+
 function errorArguments(reason: unknown): [string, ErrorOptions?] {
   return reason instanceof Error ? [reason.message, { cause: reason }] : [String(reason)];
 }

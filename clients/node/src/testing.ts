@@ -7,22 +7,25 @@ import { Client, type ClientBase, type ClientConfig, type Pool } from 'pg';
 import { checked, checkOptions, textOf, warnOnce } from './checks';
 import { isEnvelope, peek, peekJob } from './codec';
 import { clientConfig } from './config';
-import { decode, toJson } from './encoding';
+import { toJson } from './encoding';
 import { ignore } from './errors';
 import { typeField } from './job-type';
 import { parse, stringify } from './json';
 import { optionsOf } from './queen';
 import { Retry } from './signals';
 import { AdminCalls } from './sql/admin';
-import { executorOf } from './sql/database';
+import { executorOf, type Execute } from './sql/database';
 import { isDatabase, type Database } from './sql/drivers';
 import { sql } from './sql/statement';
 import type { Open } from './sql/transactions';
+import { NamedEvents } from './test-events';
 import type { ClusterNode, JobInfo, QueenOptions } from './types';
 import { declarationOf, errorOf } from './worker/declaration';
-import { JobLease } from './worker/lease';
-import { WorkerCalls, type TakenJob } from './worker/protocol';
-import { JobRun } from './worker/run';
+import { groupIntoRuns } from './worker/grouping';
+import { JobLease, PartitionLease, type Lease } from './worker/lease';
+import { encodeReport, WorkerCalls } from './worker/protocol';
+import type { Source } from './worker/source';
+import { verdictFor } from './worker/verdicts';
 import type { Worker } from './worker/worker';
 
 /** Runs `test` in a transaction of node-postgres, and rolls that back. */
@@ -120,63 +123,76 @@ export interface RunJobsOptions {
   scheduled?: boolean;
   /** Whether to rethrow what a handler throws. The default is true. */
   throwErrors?: boolean;
+  /** Cancels each job that comes to this step or wait, unless that is saved or has ended. */
+  cancelAt?: string;
+  /** Times out this wait of each job, or fails this step as its time limit would. */
+  timeOut?: string;
 }
 
+/** `group`, `partition` and `offset` are those of a log's message. */
 export interface JobReport {
   queue: string;
   id: string;
   type?: string;
+  group?: string;
+  partition?: string;
+  offset?: number;
   message: unknown;
-  outcome: 'completed' | 'failed' | 'dead' | 'postponed' | 'waiting';
+  outcome: 'completed' | 'failed' | 'dead' | 'postponed' | 'waiting' | 'cancelled';
   result?: unknown;
   error?: string;
 }
 
+/** The last report of a lease is the one that its verdict is about. */
+type Reports = Map<Lease, JobReport[]>;
+
 /**
- * Runs the worker's handlers and middleware on the jobs that are ready, and on those that the handlers enqueue in the
- * transaction. Each job runs once, and again after each wait that ends. The worker need not be started.
+ * Runs the worker's handlers and middleware on the jobs and events that are ready, and on those that the handlers add
+ * in the transaction. Each job runs once, and again after each wait that ends. The worker need not be started.
  * `job.transaction`, the option `transaction` and `job.node.transaction` hand over a savepoint of this transaction.
  */
 export async function runJobs<Queues>(
   transaction: Database, worker: Worker<Queues>, options: RunJobsOptions = {},
 ): Promise<JobReport[]> {
-  checkOptions(options, ['queues', 'scheduled', 'throwErrors'], warnOnce);
-  const { queues, scheduled, throwErrors = true } = options;
+  checkOptions(options, ['queues', 'scheduled', 'throwErrors', 'cancelAt', 'timeOut'], warnOnce);
+  const { queues, scheduled, throwErrors = true, cancelAt, timeOut } = options;
   const execute = executorOf(transaction);
   const calls = new WorkerCalls(execute, { worker: null });
   const admin = new AdminCalls(execute);
-  const { middleware, log, failures, sources: all } = worker.settingsFor({ queues });
+  const events = new NamedEvents(admin, cancelAt, timeOut);
+  const { middleware, log, failures, sources: own } = worker.settingsFor({ queues });
   const node = nodeWithin(transaction);
-  const test = { transaction, open: oneByOne((work) => node.transaction(work)) };
-  const sources = all.filter(({ group }) => group === undefined).map((source) => ({ ...source, node, test }));
-  if (queues && sources.length < all.length) warnOnce('runJobs runs no handlers of logs');
+  const test = { transaction, open: oneByOne((work) => node.transaction(work)), events };
+  const sources = own.map((source) => ({ ...source, node, test, suspects: new Map<string, number>() }));
+  if (sources.length === 0) warnOnce('runJobs has no handler to run');
 
-  for (const { queue } of scheduled ? sources : []) {
+  for (const { queue } of scheduled ? sources.filter(({ group }) => group === undefined) : []) {
     for (const job of await admin.waitingJobs(queue, undefined, true)) await admin.runJob(queue, job.id);
   }
 
   const context = { middleware, log, isStopping: false, scope: new AsyncResource('QueenWorker') };
-  const reports = new Map<JobLease, JobReport>();
-  // A job that will run again stays delivered until the end, or one without a delay would run forever.
-  const unfinished: JobLease[] = [];
+  const reports: Reports = new Map();
+  // What will run again stays delivered until the end, or without a delay it would run forever.
+  const unfinished: Lease[] = [];
   let thrown: { error: unknown } | undefined;
   for (let before = -1; before < reports.size && !thrown;) {
     before = reports.size;
     for (const source of sources) {
-      const { deliveries = [], problems } = await calls.take(source, source.batchSize ?? 1);
-      if (problems?.[0]) throw errorOf(problems[0]);
-      const leases = deliveries.map((job) => new JobLease(source, job as TakenJob, execute));
+      if (source.group === undefined) await events.reachWaits(source.queue);
+      const leases = await take(calls, source, execute);
       // The handler may change its messages.
-      const messages = leases.map(({ taken: { message = null, payload } }) => (
-        decode(parse(stringify(message) as string), payload)));
-      await new JobRun(context, source, leases).start();
-      for (const [i, lease] of leases.entries()) {
-        reports.set(lease, await reportOf(lease, messages[i]));
-        failures.note(lease);
+      const messages = leases.map(copyMessages);
+      for (const run of groupIntoRuns(context, leases)) {
+        do await run.start(); while (run.takeSettled());
       }
       thrown = throwErrors ? leases.find(hasThrownError)?.thrown : undefined;
-      await record(calls, leases.filter((lease) => !lease.isLost && !isUnfinished(lease)), reports)
-        .catch((error: unknown) => { thrown ??= { error }; });
+      const keep = (error: unknown) => { thrown ??= { error }; };
+      await failRolledBack(calls, leases).catch(keep);
+      for (const [i, lease] of leases.entries()) {
+        reports.set(lease, await reportsOf(lease, messages[i] as unknown[], events.cancelled));
+        failures.note(lease);
+      }
+      await record(calls, leases.filter((lease) => !lease.isLost && !isUnfinished(lease)), reports).catch(keep);
       unfinished.push(...leases.filter(isUnfinished));
       if (thrown) break;
     }
@@ -192,27 +208,59 @@ export async function runJobs<Queues>(
     thrown ??= { error };
   }
   if (thrown) throw thrown.error;
-  return [...reports.values()];
+  events.check();
+  return [...reports.values()].flat();
 }
 
-/** The death of a job is recorded at once if others may go on after it. */
-function isUnfinished(lease: JobLease): boolean {
+/** Takes what one call of the handler gets, or in a log of each partition that much. */
+async function take(calls: WorkerCalls, source: Source, execute: Execute): Promise<Lease[]> {
+  const { group, batchSize = 1, maxPartitions = 1 } = source;
+  const { deliveries = [], problems } = await (
+    group === undefined ? calls.take(source, batchSize) : calls.take(source, maxPartitions, batchSize));
+  if (problems?.[0]) throw errorOf(problems[0]);
+  return deliveries.map((taken) => (
+    'id' in taken ? new JobLease(source, taken, execute) : new PartitionLease(source, taken, execute)));
+}
+
+function copyMessages(lease: Lease): unknown[] {
+  const messages = lease instanceof JobLease ? [lease.message()] : lease.taken.ids.map((_, i) => lease.message(i));
+  return messages.map((one) => (Buffer.isBuffer(one) ? one : parse(stringify(one) as string)));
+}
+
+/** After `complete(tx)` or `ack(tx)`, only that commit counts. If it has rolled back, the lease is still held. */
+async function failRolledBack(calls: WorkerCalls, leases: Lease[]): Promise<void> {
+  for (const lease of leases) {
+    if (!lease.maybeCompleted || lease.isLost || lease.verdict.outcome !== 'complete') continue;
+    const id = lease instanceof JobLease ? lease.taken.id : undefined;
+    const { answers } = await calls.report([encodeReport({ id, lease: lease.taken.lease, outcome: 'extend' })]);
+    if (answers[0]?.status !== 'held') continue;
+    lease.verdict = verdictFor('retry', 'its handler has completed it in a transaction that did not commit');
+    if (lease instanceof PartitionLease) lease.done = 0;
+  }
+}
+
+/** The death of a job is recorded at once if others may go on after it, and that of an event always. */
+function isUnfinished(lease: Lease): boolean {
   const { verdict: { outcome }, taken } = lease;
   const dies = outcome === 'fail' || (outcome === 'retry' && taken.is_last);
-  return outcome !== 'complete' && !lease.isWaiting && !(dies && taken.is_needed);
+  if (outcome === 'complete') return false;
+  if (lease instanceof JobLease) return !lease.isWaiting && !(dies && lease.taken.is_needed);
+  return !dies && !(outcome === 'requeue' && lease.done > 0);
 }
 
-function hasThrownError({ thrown, verdict: { outcome } }: JobLease): boolean {
+function hasThrownError({ thrown, verdict: { outcome } }: Lease): boolean {
   return thrown !== undefined && outcome !== 'postpone' && !(thrown.error instanceof Retry);
 }
 
 /** Reports the outcomes, and corrects the reports where the server decides otherwise than the handler. */
-async function record(calls: WorkerCalls, leases: JobLease[], reports: Map<JobLease, JobReport>): Promise<void> {
+async function record(calls: WorkerCalls, leases: Lease[], reports: Reports): Promise<void> {
   if (leases.length === 0) return;
   const { answers } = await calls.report(leases.map((lease) => lease.outcome()));
   answers.forEach(({ status, error }, i) => {
-    const report = reports.get(leases[i] as JobLease) as JobReport;
-    if (status === 'dead' || status === 'retrying') report.outcome = status === 'dead' ? 'dead' : 'failed';
+    const report = reports.get(leases[i] as Lease)?.at(-1);
+    if (!report) return;
+    if (status === 'dead' || status === 'cancelled') report.outcome = status;
+    if (status === 'retrying') report.outcome = 'failed';
     if (error !== undefined) report.error = error;
   });
 }
@@ -246,15 +294,23 @@ const OUTCOMES = {
   complete: 'completed', retry: 'failed', fail: 'dead', postpone: 'postponed', requeue: 'failed', interrupt: 'failed',
 } as const;
 
-async function reportOf({ source, taken, verdict, isWaiting }: JobLease, stored: unknown): Promise<JobReport> {
-  const { outcome, result, error } = verdict;
-  return {
-    queue: source.queue,
-    id: taken.id,
-    ...typeField(taken.headers ?? { queen_type: taken.type }),
-    message: await peek(source.codec, stored),
-    outcome: isWaiting ? 'waiting' : OUTCOMES[outcome],
-    ...(result !== undefined && { result: await peek(source.codec, parse(result)) }),
-    ...(error !== undefined && outcome !== 'postpone' && { error }),
-  };
+async function reportsOf(lease: Lease, messages: unknown[], cancelled: Set<string>): Promise<JobReport[]> {
+  const { source: { queue, group, codec }, verdict: { outcome, result, error } } = lease;
+  const ending = { outcome: OUTCOMES[outcome], ...(error !== undefined && outcome !== 'postpone' && { error }) };
+  if (lease instanceof PartitionLease) {
+    const { done, taken: { ids, partition, offset } } = lease;
+    return Promise.all(ids.slice(0, outcome === 'requeue' ? done : done + 1).map(async (id, i) => ({
+      queue, id, group, partition, offset: offset + i, message: await peek(codec, messages[i]),
+      ...i < done ? { outcome: 'completed' as const } : ending,
+    })));
+  }
+  const { id, headers, type } = lease.taken;
+  const hasEnded = outcome === 'complete' || lease.abort.reason?.kind === 'lost';
+  const isCancelled = hasEnded && (lease.isCancelled || cancelled.has(id));
+  return [{
+    queue, id, ...typeField(headers ?? { queen_type: type }), message: await peek(codec, messages[0]),
+    ...isCancelled ? { outcome: 'cancelled' } : ending,
+    ...(lease.isWaiting && { outcome: 'waiting' }),
+    ...(result !== undefined && !isCancelled && { result: await peek(codec, parse(result)) }),
+  }];
 }

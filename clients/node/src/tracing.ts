@@ -1,6 +1,6 @@
 import type * as OpenTelemetry from '@opentelemetry/api';
 import { messageOf } from './errors';
-import { Postpone } from './signals';
+import { isCancellation, Postpone } from './signals';
 import type { MessageHeaders } from './types';
 
 function load(): typeof OpenTelemetry | undefined {
@@ -52,7 +52,7 @@ export async function inSpan(
     try {
       return await handler();
     } catch (error) {
-      if (error instanceof Postpone) throw error;
+      if (error instanceof Postpone || isCancellation(error)) throw error;
       span.recordException(error instanceof Error ? error : messageOf(error));
       span.setStatus({ code: api.SpanStatusCode.ERROR, message: messageOf(error) });
       throw error;

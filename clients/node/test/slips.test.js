@@ -94,7 +94,7 @@ test('a slip that may be harmless gets one warning', async (t) => {
     [/no method warn/, () => new Worker({ logger: console.log })],
     [/onConnect/, () => new Worker({ connection: { onConnect() {} } })],
     [/stop.. takes no options/, () => new Worker().stop({ timeout: 1 })],
-    [/unknown option "schedule"/, () => run(new Worker(), { schedule: true })],
+    [/unknown option "schedule"/, () => run(new Worker().work(queue, () => {}), { schedule: true })],
     [/fail.. has no effect/, () => run(new Worker().work(queue, (job) => { setImmediate(() => job.fail()); }))],
     [/under its own dedupKey/, () => runKeyed((job) => queen.enqueue(job.queue, 2, { dedupKey: 'k' }))],
   ];

@@ -2,7 +2,8 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { Worker } = require('pg-queen');
 const { assertEnqueued, assertNotEnqueued, enqueuedJobs, runJobs, withRollback } = require('pg-queen/testing');
-const { createWorker, pool, queen, unique, workQueue } = require('./support');
+const { createWorker, logQueue, pool, queen, unique, warningsOf, workQueue } = require('./support');
+const { simulate } = require('./step-support');
 
 test('the assertions see the jobs of the transaction, which then rolls back', async () => {
   const [queue, later] = [unique(), unique()];
@@ -90,3 +91,68 @@ test('the jobs of cron rules have their type', async (t) => {
   await createWorker(t).work(queue, () => {}).cron(queue, 'own', '0 0 29 2 *', 2, { type: 'report' }).start();
   assert.equal((await enqueuedJobs(pool, queue, undefined, { type: 'report' })).length, 2);
 });
+
+test('runJobs neither checks nor counts rates', async () => {
+  const queue = await workQueue({ rate_limit: 1, rate_interval: '1 h' });
+  await withRollback(pool, async (tx) => {
+    await queen.using(tx).enqueueMany(queue, [1, 2, 3]);
+    assert.equal((await runJobs(tx, new Worker().work(queue, () => {}))).length, 3);
+  });
+});
+
+test('runJobs runs consumers on committed events, and on those of the transaction', async () => {
+  const [jobs, log] = [unique(), await logQueue()];
+  await queen.push(log, 1);
+  await withRollback(pool, async (tx) => {
+    const worker = new Worker()
+      .consume(log, ({ message }) => assert.notEqual(message, 3))
+      .consumeBatch(log, (events) => assert.ok(events.every(({ message }) => message !== 3)),
+        { group: 'many', maxPartitions: 2 })
+      .work(jobs, () => queen.using(tx).pushMany(log, [2, 3, 4]));
+    await queen.using(tx).enqueue(jobs, 0);
+    const reports = await runJobs(tx, worker, { throwErrors: false });
+    for (const name of ['default', 'many']) {
+      assert.deepEqual(reports.filter(({ group }) => group === name).map(({ message, outcome }) => [message, outcome]),
+        [[1, 'completed'], [2, 'completed'], [3, 'failed']]);
+    }
+    await queen.using(tx).push(log, 3, { partition: 'other' });
+    await assert.rejects(runJobs(tx, worker), assert.AssertionError);
+  });
+});
+
+test('runJobs completes nothing whose own transaction has rolled back', () => withRollback(pool, async (tx) => {
+  const [jobs, log] = [unique(), unique()];
+  await queen.using(tx).enqueueMany(jobs, ['kept', 'undone']);
+  await queen.using(tx).pushMany(log, ['kept', 'undone']);
+  const finishing = (method) => (delivery) => delivery.node.transaction(async (inner) => {
+    await delivery[method](inner);
+    assert.equal(delivery.message, 'kept');
+  }).catch(() => {});
+  const reports = await runJobs(tx, new Worker().work(jobs, finishing('complete')).consume(log, finishing('ack')));
+  assert.deepEqual(reports.map(({ outcome }) => outcome), ['completed', 'completed', 'failed', 'failed']);
+  await assertEnqueued(tx, jobs, 'undone');
+}));
+
+test('timeOut ends one wait of a job in each call, or fails a step', () => simulate(async (job) => job.message === 1 && [
+  (await job.children('parts', [{ message: 2 }]))[0].state,
+  await job.waitForSignal('approval', { timeout: '1 day' }),
+  await job.waitForSignal('approval', { timeout: '1 day' }),
+  await job.waitForSignal('go'),
+  await job.step('charge', assert.fail).catch(({ name }) => name),
+], async ({ run, signal }) => {
+  for (const timeOut of ['parts', 'approval', 'approval#2']) assert.equal((await run({ timeOut })).outcome, 'waiting');
+  await assert.rejects(run({ cancelAt: 'typo' }), /no job came to a step or wait "typo"/);
+  await signal('go');
+  assert.deepEqual((await run({ timeOut: 'charge' })).result, ['unfinished', null, null, true, 'StepTimeout']);
+}));
+
+test('cancelAt reaches a job that waits there already', () => simulate(
+  (job) => job.cancellable(() => job.waitForSignal('approval')), async ({ run }) => {
+    await run();
+    assert.equal((await run({ cancelAt: 'approval' })).outcome, 'cancelled');
+  }));
+
+test('runJobs says when it has nothing to run', (t) => withRollback(pool, async (tx) => {
+  const warnings = warningsOf(t);
+  assert.deepEqual([await runJobs(tx, new Worker()), warnings], [[], ['runJobs has no handler to run']]);
+}));

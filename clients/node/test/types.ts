@@ -93,6 +93,8 @@ export async function flow(queen: Queen<Queues>) {
     const [end] = await job.children<number>('a', [{ message: { total: 1 } }, { queue: 'mail', message: { to: at } }]);
     if (end.state === 'completed') end.result.toFixed();
     (await job.needs<{ first: string }>()).first.result?.toUpperCase();
+    const limits = { maxAttempts: 3, timeLimit: '30s' };
+    (await job.cancellable(async () => await job.hadPassed('v2') ? 0 : job.step('count', () => 1, limits))).toFixed();
 
     // @ts-expect-error a child that has not completed has no result
     end.result.toFixed();

@@ -21,6 +21,22 @@ export class AdminCalls extends Calls {
     return jobs.map(toJobInfo);
   }
 
+  /** A later round has a name such as "approval#2". */
+  async openWaits(queue: string): Promise<{ id: string; step: string }[]> {
+    const waits = [];
+    for (const { id, state } of await this.waitingJobs(queue, undefined)) {
+      const steps = state !== 'waiting' ? [] : await this.values(sql`
+        SELECT step AS value FROM queen.list_steps(${queue}, ${id}::uuid, '{"only": "steps"}')
+        WHERE state = 'waiting'`);
+      waits.push(...steps.map((step) => ({ id, step })));
+    }
+    return waits;
+  }
+
+  async cancelJob(queue: string, id: string): Promise<void> {
+    await this.rows(sql`SELECT queen.cancel_job(${queue}, ${id}::uuid)`);
+  }
+
   async runJob(queue: string, id: string): Promise<void> {
     await this.rows(sql`SELECT queen.run_job(${queue}, ${id}::uuid)`);
   }

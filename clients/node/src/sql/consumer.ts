@@ -24,19 +24,40 @@ export function leaseOf({ id, lease, committed }: Receipt): Sql {
 export interface Wait {
   name: string;
   timeout?: string;
-  options?: { wait?: false; sleep?: true; after?: string; round?: number; failure?: number; also?: object[] };
+  options?: {
+    wait?: false; sleep?: true; cancellable?: true; after?: string; round?: number; failure?: number; also?: object[];
+  };
 }
 
 export interface Step {
-  outcome: 'saved' | 'signalled' | 'ended' | 'timed_out' | 'waiting' | 'lost' | 'pending' | 'absent' | 'failed';
+  outcome: 'saved' | 'signalled' | 'ended' | 'timed_out' | 'waiting' | 'lost' | 'pending' | 'absent' | 'failed'
+  | 'cancelled';
   result?: unknown;
+  /** What earlier runs went on to after this failure. */
+  then?: Position[];
 }
+
+/** A step, or the nth wait for a name. */
+export interface Position {
+  step: string;
+  round: number;
+}
+
+type Beginning = 'begun' | 'last_attempt' | 'saved' | 'lost' | 'cancelled';
 
 /** The answer of queen.load_steps. */
 export interface LoadedSteps {
   lost?: boolean;
-  steps?: (Step & { step: string; kind: string; round: number; large?: boolean })[];
-  woken_by?: { step: string; round: number };
+  steps?: (Step & Position & { kind: string; large?: boolean })[];
+  woken_by?: Position;
+  passed?: Record<string, boolean>;
+  last?: Position;
+}
+
+/** The driver replaces a lone surrogate in a name in the same way, and jsonb would refuse its escape. */
+export function optionsJson(options: object): string {
+  return JSON.stringify(options, (key, value: unknown) => (
+    key === 'step' ? Buffer.from(value as string).toString() : value));
 }
 
 /** A consumer's statements besides the protocol of workers: for a new connection, and in a handler's transaction. */
@@ -75,9 +96,24 @@ export class ConsumerCalls extends Calls {
         AS value${this.guard}`) === 'true';
   }
 
-  async saveStep(receipt: Receipt, name: string, result: string | undefined, failure?: number): Promise<boolean> {
+  async beginStep(
+    receipt: Receipt, name: string, options: { cancellable?: true; max_attempts?: number; failure: number },
+  ): Promise<Beginning> {
+    return await this.value(sql`SELECT queen.begin_step(${receipt.id}::uuid, ${leaseOf(receipt)}, ${name},
+      ${JSON.stringify(options)}::jsonb) AS value${this.guard}`) as Beginning;
+  }
+
+  async hadPassed(receipt: Receipt, name: string, replaying?: true): Promise<boolean> {
+    return await this.value(sql`SELECT queen.had_passed(${receipt.id}::uuid, ${leaseOf(receipt)}, ${name},
+      ${JSON.stringify({ replaying })}::jsonb)::text AS value${this.guard}`) === 'true';
+  }
+
+  async saveStep(
+    receipt: Receipt, name: string, result: string | undefined,
+    options: { aside?: true; failure?: number; next?: Position },
+  ): Promise<boolean> {
     return await this.value(sql`SELECT queen.save_step(${receipt.id}::uuid, ${leaseOf(receipt)}, ${name},
-      ${result}::jsonb, ${JSON.stringify({ failure })}::jsonb)::text AS value${this.guard}`) === 'true';
+      ${result}::jsonb, ${optionsJson(options)}::jsonb)::text AS value${this.guard}`) === 'true';
   }
 
   async loadSteps({ id, lease }: Receipt): Promise<LoadedSteps> {

@@ -186,10 +186,13 @@ export class ProducerCalls extends Calls {
       FROM ${this.schema}.enqueue_flow(${jobsJson(messages, jobs)}::jsonb${named({ options })})`);
   }
 
-  async enqueueChildren(parent: Receipt, step: string, messages: Encoded[], jobs: ChildJob[], onFailure?: OnFailure) {
+  async enqueueChildren(
+    parent: Receipt, step: string, messages: Encoded[], jobs: ChildJob[],
+    options: { on_failure?: OnFailure; cancellable?: true },
+  ) {
     await this.rows(sql`
       SELECT count(*)::text FROM ${this.schema}.enqueue_children(${parent.id}::uuid, ${leaseOf(parent)}, ${step},
-        ${jobsJson(messages, jobs)}::jsonb, ${JSON.stringify({ on_failure: onFailure })}::jsonb)`);
+        ${jobsJson(messages, jobs)}::jsonb, ${JSON.stringify(options)}::jsonb)`);
   }
 
   async push(queue: string, message: Encoded, options: PushOptions): Promise<string> {

@@ -11,6 +11,13 @@ export interface Call {
   /** Its place among the steps that were written before this delivery; -1 until that is known. */
   rank: number;
   isWait?: boolean;
+  isCancellable?: true;
+  /** It comes from the work of a step. */
+  isNested?: boolean;
+  /** It is nested, or has run beside another call, so a replay need not come to it. */
+  isAside?: true;
+  /** The failed call in whose turn it was made, and so by the code that has got that error. */
+  follows?: Call;
   /** It is a wait whose promise the handler has neither awaited nor passed to `Promise.all` or the like. */
   isUnheeded?: boolean;
   /** The application's code of a step is running. */
@@ -22,6 +29,11 @@ export interface Call {
   onAnswer?: () => void;
   /** It is a wait that has not ended, which this unwinds. */
   unwind?: (error: Error) => void;
+}
+
+function find(calls: Iterable<Call>, test: (call: Call) => unknown): Call | undefined {
+  for (const call of calls) if (test(call)) return call;
+  return undefined;
 }
 
 /** A promise that tells when somebody waits for it: `await` calls `then` only on a subclass. */
@@ -37,6 +49,50 @@ export class Heeded<T> extends Promise<T> {
   }
 }
 
+/** The order in which calls are answered. Finding the next takes no longer if thousands are open. */
+class Order {
+  private readonly unranked = new Set<Call>();
+  /** The calls of written steps, the lowest rank last. */
+  private readonly written: Call[] = [];
+  /** The other calls that have their answers. */
+  private readonly fresh = new Set<Call>();
+
+  add(call: Call): void {
+    this.unranked.add(call);
+  }
+
+  noteAnswer(call: Call): void {
+    if (call.rank === Infinity) this.fresh.add(call);
+  }
+
+  /** The call that no other may overtake, if there is one. It may still lack its answer. */
+  first(): Call | undefined {
+    let unranked: Call | undefined;
+    for (const call of this.unranked) {
+      if (call.rank !== -1) this.place(call);
+      else if (!unranked?.answer) unranked = call;
+    }
+    const [fresh] = this.fresh;
+    return unranked ?? this.written.at(-1) ?? fresh;
+  }
+
+  removeFirst(call: Call): void {
+    if (!this.unranked.delete(call) && !this.fresh.delete(call)) this.written.pop();
+  }
+
+  private place(call: Call): void {
+    this.unranked.delete(call);
+    if (call.rank === Infinity) return;
+    let [low, high] = [0, this.written.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((this.written[middle] as Call).rank > call.rank) low = middle + 1;
+      else high = middle;
+    }
+    this.written.splice(low, 0, call);
+  }
+}
+
 /**
  * Answers one call in each turn of the event loop, in the order in which the steps were written, so that a race has the
  * same winner in each replay. A wait that has not ended is held back for as long as another branch can go on.
@@ -47,8 +103,13 @@ export class Branches {
   /** The waits were unwound although a branch may still have been busy. */
   wasImpatient = false;
   private readonly open = new Set<Call>();
+  private readonly order = new Order();
+  /** The waits that have not ended. */
+  private readonly held = new Set<Call>();
   /** The branches that were answered beside the open calls, and have made no further call. */
   private atLarge = 0;
+  private readonly paused = new Map<Call, (isReleased: boolean) => void>();
+  private justFailed?: Call;
   private isScheduled = false;
   private timer?: NodeJS.Timeout;
   private onSettled?: () => void;
@@ -61,37 +122,58 @@ export class Branches {
   }
 
   get hasWaits(): boolean {
-    return [...this.open].some((call) => call.unwind);
+    return this.held.size > 0;
   }
 
   get hasUnheededWait(): boolean {
-    return [...this.open].some((call) => call.unwind && call.isUnheeded);
+    return find(this.held, (call) => call.isUnheeded) !== undefined;
   }
 
   hasRival(wait: Call): boolean {
-    return [...this.open].some((call) => call.isWait && call !== wait);
+    return find(this.open, (call) => call.isWait && call !== wait) !== undefined;
   }
 
   run<T>(call: Call, work: () => Promise<T>): Promise<T> {
+    const [oldest] = this.open;
+    // Any others were marked when they began.
+    if (oldest && !call.isAside) call.isAside = oldest.isAside = true;
+    call.follows = this.justFailed;
     this.open.add(call);
+    this.order.add(call);
     this.atLarge = Math.max(this.atLarge - 1, 0);
     this.schedule();
     return work().finally(() => new Promise<void>((resolve) => {
       call.answer = resolve;
+      this.order.noteAnswer(call);
       this.schedule();
     }));
   }
 
   hold(call: Call): Promise<never> {
+    this.held.add(call);
     this.schedule();
     return new Promise((_, reject) => { call.unwind = reject; });
   }
 
+  /** Holds a call back until `resume`, or returns false once no other branch seems to go on. */
+  pause(call: Call): Promise<boolean> {
+    this.schedule();
+    return new Promise((resolve) => { this.paused.set(call, resolve); });
+  }
+
+  resume(isReleased: boolean): void {
+    for (const resolve of this.paused.values()) resolve(isReleased);
+    this.paused.clear();
+    this.schedule();
+  }
+
   unwind(error: Error): void {
-    for (const call of this.open) {
+    if (this.paused.size) this.resume(false);
+    for (const call of this.held) {
       call.unwind?.(error);
       call.unwind = undefined;
     }
+    this.held.clear();
   }
 
   /** Ends when all calls are answered. */
@@ -113,20 +195,24 @@ export class Branches {
   private advance(): void {
     // No step may pass a wait whose `await` was forgotten.
     if (this.hasUnheededWait) this.onStuck();
-    let first: Call | undefined;
-    for (const call of this.open) {
-      if (call.unwind) continue;
-      if (!first || call.rank < first.rank || (call.rank === first.rank && !first.answer)) first = call;
-    }
+    const first = this.order.first() ?? find(this.open, (call) => !call.unwind && !this.paused.has(call));
     if (first?.answer) {
       this.open.delete(first);
+      this.order.removeFirst(first);
       this.hasOvertaken = !this.isEmpty;
       this.atLarge = this.isEmpty ? 0 : this.atLarge + 1;
       first.onAnswer?.();
       first.answer();
+      if (first.hasFailed) {
+        this.justFailed = first;
+        // This runs when no promise has anything left to do in this turn.
+        queueMicrotask(() => { process.nextTick(() => { this.justFailed = undefined; }); });
+      }
       this.schedule();
     } else if (this.isEmpty) {
       this.onSettled?.();
+    } else if (this.paused.size) {
+      this.timer = setTimeout(() => { this.resume(false); }, first ? 10 * MINUTE : SECOND);
     } else if (!first && this.atLarge === 0) {
       this.onStuck();
     } else if (this.hasWaits) {

@@ -4,7 +4,8 @@ import { milliseconds, type Duration } from '../duration';
 import { resultToJson } from '../encoding';
 import { codeOf, Interruption, messageOf, Misplaced, QueenError } from '../errors';
 import type {
-  ChildJob, ChildrenOptions, JobEnd, Stored, TransactionOf, TransactionOptions, TransactionSource, WaitOptions,
+  ChildJob, ChildrenOptions, JobEnd, StepOptions, Stored, TransactionOf, TransactionOptions, TransactionSource,
+  WaitOptions,
 } from '../flow-types';
 import { typeField } from '../job-type';
 import { checkProgress } from '../progress';
@@ -117,6 +118,11 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
     return typeField(this.headers).type;
   }
 
+  /** Within the work of a step, it also fires at that step's `timeLimit`. */
+  override get signal(): AbortSignal {
+    return this.#steps?.abort.signal ?? super.signal;
+  }
+
   get enqueuedAt(): Date {
     return new Date(Math.round(this.#lease.taken.enqueued_at / 1000));
   }
@@ -128,13 +134,12 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
 
   /** @internal */
   get steps(): Steps {
-    return this.#steps ??= new Steps(this.#lease, this.#host);
+    return this.#steps ??= new Steps(this.#lease, this.#host, this);
   }
 
   /** Runs `work` and saves what it returns, as JSON. Later deliveries skip it, and get the saved value. */
-  step<Result>(name: string, work: () => Result): Promise<Stored<Awaited<Result>>>;
-  step(name: string, work: () => unknown, surplus?: unknown): Promise<unknown> {
-    return this.steps.step(name, work, surplus);
+  step<Result>(name: string, work: () => Result, options?: StepOptions): Promise<Stored<Awaited<Result>>> {
+    return this.steps.step(name, work, options ?? {}) as Promise<Stored<Awaited<Result>>>;
   }
 
   /** A step that opens a transaction for `work`, and is saved in that. So its writes take effect exactly once. */
@@ -142,6 +147,19 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
     name: string, work: (transaction: TransactionOf<Source>) => Result, options: TransactionOptions<Source>,
   ): Promise<Stored<Awaited<Result>>> {
     return this.steps.transaction(name, work, options) as Promise<Stored<Awaited<Result>>>;
+  }
+
+  /**
+   * Runs `work`, in which a new step or an unfinished wait throws `Cancelled` once the job is cancelled. From the first
+   * such call on, `cancelJob` lets the job clean up instead of ending it.
+   */
+  cancellable<Result>(work: () => Result): Promise<Awaited<Result>> {
+    return this.steps.cancellable(work) as Promise<Awaited<Result>>;
+  }
+
+  /** Had the job passed this line under older code, which lacked the call? A job always gets the same answer. */
+  hadPassed(name: string): Promise<boolean> {
+    return this.steps.hadPassed(name);
   }
 
   /** Like `idempotencyKey`, but different for each step. Without a name, it is that of the step under way. */

@@ -2,13 +2,14 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { unseal } from '../codec';
 import { SECOND } from '../duration';
-import { QueenError } from '../errors';
+import { codeOf, QueenError } from '../errors';
 import type { JobEnd } from '../flow-types';
 import { ConsumerCalls, type LoadedSteps, type Step } from '../sql/consumer';
 import type { Execute } from '../sql/database';
 import type { Call } from './branches';
 import { breaksConnection } from './connection';
 import type { JobLease } from './lease';
+import type { Way } from './way';
 
 interface Page {
   jobs: (Omit<JobEnd, 'id'> & { message_id: string })[];
@@ -36,23 +37,22 @@ export class Journal {
   readonly execute: Execute = (statement) => this.repeating(() => this.lease.execute(statement));
   readonly calls = new ConsumerCalls(this.execute);
   private readonly steps = new Map<string, Step & { rank: number; large?: boolean }>();
-  private readonly visited = new Set<string>();
+  private readonly passed = new Map<string, Promise<boolean>>();
   private loading?: Promise<LoadedSteps>;
 
-  constructor(private readonly lease: JobLease, private readonly lose: () => never) {}
+  constructor(private readonly lease: JobLease, private readonly way: Way, private readonly lose: () => never) {}
 
   /** Finds a step as it was when the handler first asked for any, and gives the call its rank. */
   async recall(call: Call, name: string, expected: Outcomes, place?: Place): Promise<Step> {
     const key = keyOf(name, place);
-    this.visited.add(key);
     if (this.lease.taken.has_steps && (await this.load()).lost) this.lose();
     const step = this.steps.get(key);
     call.rank = step && isWritten(step) ? step.rank : Infinity;
-    if (step?.large) return this.look(name, expected, place);
+    if (step?.large) return { ...await this.look(name, expected, place), then: step.then };
     return this.checked(name, step ?? { outcome: 'absent' }, expected);
   }
 
-  async look(name: string, expected: Outcomes, options?: Place & { after?: string }) {
+  async look(name: string, expected: Outcomes, options?: Place & { after?: string; cancellable?: true }) {
     const receipt = this.lease.commits.receiptFor(name);
     const step = await this.calls.awaitStep(receipt, { name, options: { wait: false, ...options } });
     if (step.outcome === 'lost') this.lose();
@@ -72,10 +72,16 @@ export class Journal {
     }
   }
 
+  hadPassed(name: string): Promise<boolean> {
+    const answer = this.passed.get(name) ?? this.askIfPassed(name, this.way.length);
+    this.passed.set(name, answer);
+    return answer;
+  }
+
   /** The wait for which the job was woken, if the handler has not come back to it. No handler must read its needs. */
   async skippedWait(): Promise<string | undefined> {
     const waker = (await (this.lease.maybeCompleted ? this.loading : this.load()))?.woken_by;
-    return waker && waker.step !== 'needs' && !this.visited.has(keyOf(waker.step, waker)) ? waker.step : undefined;
+    return waker && waker.step !== 'needs' && !this.way.has(waker) ? waker.step : undefined;
   }
 
   /** Outlasts an outage for as long as the lease does, or a step's work would be done again. */
@@ -93,6 +99,20 @@ export class Journal {
       await pause(delay);
     }
   }
+
+  /** What other branches call while the steps are loaded does not count, so `length` is that of the way so far. */
+  private async askIfPassed(name: string, length: number): Promise<boolean> {
+    const { lost, passed = {}, last }: LoadedSteps = this.lease.taken.has_steps ? await this.load() : {};
+    if (lost) this.lose();
+    if (Object.hasOwn(passed, name)) return passed[name] as boolean;
+    const replaying = last && !this.way.has(last, length) ? true : undefined;
+    return this.calls.hadPassed(this.lease.commits.receipt, name, replaying).catch(this.rethrow);
+  }
+
+  readonly rethrow = (error: unknown): never => {
+    if (codeOf(error) === 'QN001') this.lose();
+    throw error;
+  };
 
   private load(): Promise<LoadedSteps> {
     return this.loading ??= this.calls.loadSteps(this.lease.taken).then((loaded) => {

@@ -149,6 +149,8 @@ abstract class AnyLease<Taken extends TakenJob | TakenPartition> {
 export class JobLease extends AnyLease<TakenJob> {
   /** Its handler has unwound in order to wait, so the job may be delivered again at any moment. */
   isWaiting = false;
+  /** Its handler has got a `Cancelled`. */
+  isCancelled = false;
   /** In microseconds. */
   private runTime?: number;
   /** The handler's last, the one that heartbeats carry until one is answered, and the one in the last heartbeat. */

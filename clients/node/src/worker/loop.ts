@@ -8,10 +8,11 @@ import { groupIntoRuns } from './grouping';
 import { JobLease, nameOf, PartitionLease, type Holder, type Lease } from './lease';
 import type { Logger, Middleware } from './options';
 import type { Answer, Offer, Result, State } from './protocol';
-import { GRACE, type Run } from './run';
+import type { Run } from './run';
 import type { Server } from './server';
 import type { Settings } from './settings';
 import { NO_OFFER, Slots, type Owner } from './slots';
+import { GRACE } from './step-limits';
 import { Alarm, retryTime } from './time';
 import { WAKE_INTERVAL } from './waker';
 

@@ -1,4 +1,4 @@
-import type { Receipt } from '../sql/consumer';
+import { optionsJson, type Receipt } from '../sql/consumer';
 
 interface SavedStep {
   step: string;
@@ -13,7 +13,7 @@ export class OwnCommits {
   completed?: true;
   private acks?: number[];
   private acked?: number;
-  private steps?: SavedStep[];
+  private steps?: Set<SavedStep>;
   /** What each step has built on at its first try. */
   private before?: Map<string, SavedStep[]>;
 
@@ -45,12 +45,14 @@ export class OwnCommits {
   }
 
   note(step: SavedStep, vouchedFor: SavedStep[] = []): void {
-    this.steps = [...(this.steps ?? []).filter((other) => !vouchedFor.includes(other)), step];
+    const steps = this.steps ??= new Set();
+    for (const other of vouchedFor) steps.delete(other);
+    steps.add(step);
   }
 
   /** A step that is saved with this receipt vouches for the earlier ones, which keeps the list short. */
   async saving(step: SavedStep, save: (receipt: Receipt) => Promise<boolean>): Promise<boolean> {
-    const earlier = this.before?.get(step.step) ?? this.steps ?? [];
+    const earlier = this.before?.get(step.step) ?? [...this.steps ?? []];
     const isSaved = await save(this.checked(earlier));
     (this.before ??= new Map()).set(step.step, earlier);
     this.note(step, isSaved ? earlier : []);
@@ -60,19 +62,18 @@ export class OwnCommits {
   /** The step's commit has failed, so it is not missed, and vouches for nothing. */
   forget(name: string): void {
     const steps = new Set([...this.before?.get(name) ?? [], ...this.steps ?? []]);
-    this.steps = [...steps].filter(({ step, failure }) => step !== name || failure !== undefined);
+    this.steps = new Set([...steps].filter(({ step, failure }) => step !== name || failure !== undefined));
     this.before?.delete(name);
   }
 
-  private checked(steps?: SavedStep[], acked?: number): Receipt {
+  private checked(steps?: Iterable<SavedStep>, acked?: number): Receipt {
     return { id: this.taken.id, lease: this.taken.lease, committed: this.dump(steps, acked) };
   }
 
-  private dump(saved?: SavedStep[], acked?: number, completed?: true): string | undefined {
+  private dump(saved?: Iterable<SavedStep>, acked?: number, completed?: true): string | undefined {
     const { server_run } = this.taken;
-    if (server_run === undefined || !(completed || saved?.length || acked !== undefined)) return undefined;
-    // The driver has replaced a lone surrogate in the same way, and jsonb would refuse its escape.
-    const steps = saved?.map(({ step, failure }) => ({ step: Buffer.from(step).toString(), failure }));
-    return JSON.stringify({ server_run, completed, acked, steps });
+    const steps = saved && [...saved];
+    if (server_run === undefined || !(completed || steps?.length || acked !== undefined)) return undefined;
+    return optionsJson({ server_run, completed, acked, steps });
   }
 }

@@ -112,6 +112,7 @@ export class PartitionsRun extends Run<PartitionLease> {
     if (this.abort.reason) return this.fail(batch, verdictOn);
     for (const lease of this.called) if (lease.abort.reason) this.settleWith(lease, verdictOn(lease));
     if ('error' in ending && !(batch.length === 1 && chosen[0])) {
+      if (batch.length === 1) (batch[0] as Entry).lease.thrown = ending;
       return this.fail(batch, verdictOn, ending.error instanceof Postpone);
     }
     // The handler may have returned right after its last verdict.

@@ -174,9 +174,10 @@ export class WorkerCalls extends Calls {
   }
 
   /** For the helpers for tests. */
-  async take(source: SourceName, slots: number): Promise<Result> {
+  async take(source: SourceName, slots: number, batchSize?: number): Promise<Result> {
+    const options = await this.options(FORM, { test: true, batch_size: batchSize });
     return this.result(sql`SELECT queen.worker_take(${this.caller.worker}::uuid, ${namesOf([source])},
-      ${slots}::integer, NULL, ${await this.options(FORM)}::jsonb)${this.column}`);
+      ${slots}::integer, NULL, ${options}::jsonb)${this.column}`);
   }
 
   async wait(names: Sql, timeout: number, slots = 0, reports: string[] = [], options?: WaitOptions): Promise<Result> {

@@ -5,6 +5,7 @@ import { isEnvelope, seal, unseal } from '../codec';
 import { SECOND } from '../duration';
 import { Interruption, messageOf } from '../errors';
 import { RunningCall, workerCodec } from '../running';
+import { isCancellation } from '../signals';
 import { inSpan } from '../tracing';
 import type { Codec } from '../types';
 import { Abort } from './abort';
@@ -15,12 +16,10 @@ import { callThrough } from './middleware';
 import type { HandlerCall, Logger, Middleware } from './options';
 import type { Verdict } from './protocol';
 import type { Source } from './source';
+import { GRACE } from './step-limits';
 import type { StepHost } from './steps';
 import { Alarm } from './time';
 import { COMPLETE, verdictBeforeStart, verdictFor, verdictOf, verdictOnThrow, type Ending } from './verdicts';
-
-/** How long an interrupted handler is waited for. JavaScript has no way to kill it. */
-export const GRACE = SECOND;
 
 /** After this time with one partition, its progress is recorded and others get their turn. */
 const TURN = SECOND;
@@ -89,8 +88,7 @@ export abstract class Run<H extends Lease = Lease> {
     return this.leases.every((lease) => lease.isLost);
   }
 
-  interrupt(kind: Interruption['kind']): void {
-    const reason = new Interruption(kind);
+  interrupt(kind: Interruption['kind'], reason = new Interruption(kind)): void {
     for (const lease of this.leases) lease.abort.fire(reason);
     this.signal(reason);
   }
@@ -235,7 +233,9 @@ export class JobRun extends Run<JobLease> implements StepHost {
       if (!this.abort.reason) await this.supervise(() => settled);
     }
     running.end();
-    const common = verdictOf(ending);
+    const isCancelled = 'error' in ending && started.some((lease) => lease.isCancelled) && isCancellation(ending.error);
+    // One job's cancellation costs the others of its batch no attempt.
+    const common = isCancelled ? verdictFor('postpone', 'a job of its batch was cancelled', 0) : verdictOf(ending);
     const resumed = [];
     for (let i = 0; i < jobs.length; i++) {
       const lease = started[i] as JobLease;
@@ -243,10 +243,11 @@ export class JobRun extends Run<JobLease> implements StepHost {
       job.close();
       if (job.verdict?.outcome === 'retry') job.usedSteps?.noteError(job.verdict.cause);
       else if (!job.verdict && 'error' in ending) job.usedSteps?.noteError(ending.error);
+      else if (!job.verdict) job.usedSteps?.noteCompletion();
       if (job.usedSteps?.hasExited) continue;
       const { reason } = lease.abort;
       lease.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
-      if (lease.verdict === common && 'error' in ending) lease.thrown = ending;
+      if (lease.verdict === common && 'error' in ending && !isCancelled) lease.thrown = ending;
       if (lease.verdict !== COMPLETE) continue;
       if (lease.taken.has_steps) resumed.push(this.warnOfSkippedWait(lease, job));
       if (running.duplicates?.has(job.id) && !lease.maybeCompleted) this.warnOfDuplicate();
@@ -339,8 +340,9 @@ export class OnePartitionRun extends Run<PartitionLease> {
     for (const input of inputs) {
       const parsed = this.parse(input);
       if ('verdict' in parsed) {
-        if (messages.length === 0) return parsed.verdict;
-        break;
+        if (messages.length > 0) break;
+        lease.thrown = { error: parsed.verdict.cause };
+        return parsed.verdict;
       }
       messages.push(new Message(lease, lease.done + messages.length, parsed.message));
     }
@@ -356,6 +358,7 @@ export class OnePartitionRun extends Run<PartitionLease> {
     }
     const verdict = verdictOf(ending, reason);
     if (verdict === COMPLETE) lease.done += messages.length;
+    else if ('error' in ending) lease.thrown = ending;
     return verdict;
   }
 }

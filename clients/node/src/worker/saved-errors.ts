@@ -1,10 +1,9 @@
 /** What a step has thrown, as JSON, and as a replay throws it again. */
 import { isDeepStrictEqual } from 'node:util';
-import { isDate, isNativeError } from 'node:util/types';
+import { isNativeError } from 'node:util/types';
 import { warnOnce } from '../checks';
-import { toJson } from '../encoding';
 import { describe } from '../errors';
-import { parse } from '../json';
+import { fieldsOf, isLiteral, restore, ValueSaver } from './saved-values';
 
 export interface SavedError {
   /** A line for people. */
@@ -14,23 +13,13 @@ export interface SavedError {
   fields?: Record<string, unknown>;
   /** The fields that are errors, such as `cause`, or lists of them. */
   inner?: Record<string, SavedError | SavedError[]>;
+  /** Only in errors that 1.3 or 1.4 has saved. */
   dates?: Record<string, number>;
   value?: unknown;
 }
 
-const MAX_FIELD_LENGTH = 16_000;
 const MAX_ERRORS = 100;
 const BUILT_IN = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URIError, EvalError, AggregateError];
-
-/** Does JSON keep it as it is? That leaves out the requests in an HTTP client's errors, with their credentials. */
-function isPlain(value: unknown): boolean {
-  try {
-    const json = toJson(value, 'the field');
-    return json.length <= MAX_FIELD_LENGTH && isDeepStrictEqual(parse(json), value);
-  } catch {
-    return false;
-  }
-}
 
 const isError = (value: unknown) => value instanceof Error || isNativeError(value);
 
@@ -41,22 +30,23 @@ function lineage(prototype: object | null): string[] {
 
 const builtIn = (classes: string[]) => BUILT_IN.find(({ prototype }) => isDeepStrictEqual(lineage(prototype), classes));
 
-function partsOf(thrown: Partial<AggregateError> & { code?: unknown }, depth: number): Partial<SavedError> {
+function partsOf(thrown: Partial<Error>, depth: number): Partial<SavedError> {
   const classes = lineage(Reflect.getPrototypeOf(thrown));
   const [name = 'Object'] = classes;
   const isKnown = Object.prototype.isPrototypeOf.call(Error, thrown.constructor) && Object.isExtensible(Error);
   if (name !== 'Object' && name !== 'Error' && !isKnown && !builtIn(classes)) {
     warnOnce(`in a replay, a step's error is no instanceof ${name}; test its name or code instead`);
   }
-  const parts = { classes, fields: {}, inner: {}, dates: {} };
-  const all = { ...thrown, name: thrown.name, code: thrown.code, cause: thrown.cause, errors: thrown.errors };
+  const parts = { classes, fields: {}, inner: {} };
+  const saver = new ValueSaver();
   const nested = (error: unknown) => toSaved(error, depth - 1);
-  for (const [field, value] of Object.entries(all)) {
-    if (isPlain(value)) Reflect.set(parts.fields, field, value);
-    else if (isDate(value)) Reflect.set(parts.dates, field, value.getTime());
-    else if (depth > 0 && isError(value)) Reflect.set(parts.inner, field, nested(value));
-    else if (depth > 0 && Array.isArray(value) && value.length <= MAX_ERRORS && value.every(isError)) {
-      Reflect.set(parts.inner, field, value.map(nested));
+  for (const [field, value] of fieldsOf(thrown, ['name', 'code'])) {
+    if (isError(value)) {
+      if (depth > 0) Reflect.set(parts.inner, field, nested(value));
+    } else if (Array.isArray(value) && value.length > 0 && value.every(isError)) {
+      if (depth > 0 && value.length <= MAX_ERRORS) Reflect.set(parts.inner, field, value.map(nested));
+    } else {
+      Reflect.set(parts.fields, field, saver.save(value, field));
     }
   }
   if (typeof thrown.message === 'string') Reflect.set(parts.fields, 'message', describe(thrown.message));
@@ -65,11 +55,11 @@ function partsOf(thrown: Partial<AggregateError> & { code?: unknown }, depth: nu
 
 export function toSaved(thrown: unknown, depth = 3): SavedError {
   const [error = ''] = describe(thrown).split('\n');
-  if (thrown === undefined || isPlain(thrown)) return { error, value: thrown };
   try {
-    return { error, ...partsOf(Object(thrown) as Error, depth) };
+    const isInstance = typeof thrown === 'object' && thrown !== null && !Array.isArray(thrown) && !isLiteral(thrown);
+    return { error, ...isInstance ? partsOf(thrown, depth) : { value: new ValueSaver().save(thrown) } };
   } catch {
-    return { error }; // One of its getters throws.
+    return { error }; // A proxy or an iterator throws.
   }
 }
 
@@ -93,8 +83,8 @@ function hasInstance(this: ErrorConstructor, value: object): boolean {
 }
 
 export function fromSaved({ error: line, classes, fields, inner = {}, dates = {}, value }: SavedError): unknown {
-  if (!classes) return value !== undefined || line === 'undefined' ? value : new Error(line);
-  const error = Object.assign(new Error(line), fields);
+  if (!classes) return value !== undefined || line === 'undefined' ? restore(value) : new Error(line);
+  const error = Object.assign(new Error(line), restore(fields));
   for (const [field, time] of Object.entries(dates)) Reflect.set(error, field, new Date(time));
   for (const [field, saved] of Object.entries(inner)) {
     Reflect.set(error, field, Array.isArray(saved) ? saved.map(fromSaved) : fromSaved(saved));

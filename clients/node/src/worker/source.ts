@@ -1,9 +1,17 @@
-import { ConsumerCalls } from '../sql/consumer';
+import { ConsumerCalls, type Position } from '../sql/consumer';
 import { bind, type Begin, type Execute } from '../sql/database';
 import type { Database } from '../sql/drivers';
 import type { ProducerCalls } from '../sql/producer';
 import { openerOf, type Open, type Opener } from '../sql/transactions';
 import type { ClusterNode, Codec, QueueOptions } from '../types';
+
+/** What a test helper lets happen at the steps and waits of jobs. */
+export interface TestEvents {
+  note(position: Position): void;
+  /** The job begins a step or wait that is not written. Returns whether the job has been cancelled. */
+  cancels(queue: string, id: string, position: Position): Promise<boolean>;
+  timesOut(id: string, step: string): boolean;
+}
 
 /** A queue with its handler, and what the worker knows about it. Each node of a cluster has a shallow copy. */
 export interface Source {
@@ -23,7 +31,7 @@ export interface Source {
   /** What opens the transaction in which the handler runs. */
   readonly transaction?: unknown;
   /** The transaction of a test helper, and what opens a savepoint in it. No other connection would see its jobs. */
-  readonly test?: { transaction: Database; open: Open };
+  readonly test?: { transaction: Database; open: Open; events: TestEvents };
   readonly handler: (call: { deliveries: readonly unknown[]; signal: AbortSignal }, transaction?: Database) => unknown;
   readonly node?: ClusterNode & {
     /** The calls fail if the transaction is on another server. */

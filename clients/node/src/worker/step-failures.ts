@@ -2,20 +2,27 @@
 import { seal, unseal } from '../codec';
 import { messageOf, SavedFailure } from '../errors';
 import { stringify } from '../json';
+import { Cancelled } from '../signals';
+import type { Position } from '../sql/consumer';
 import type { Call } from './branches';
 import type { JobLease } from './lease';
 import { isWritten, type Journal } from './journal';
 import { fromSaved, toSaved, type SavedError } from './saved-errors';
+import type { Way } from './way';
+
+/** Is it sure that the code which has got the failure makes the next call, and that each replay comes to both? */
+const leadsTo = (failed: Call, next: Call) => (
+  !failed.isNested && !next.isNested && (!failed.isAside || next.follows === failed));
 
 export class StepFailures {
   /** How often each step has failed in this run, replays included. */
   private readonly counts = new Map<string, number>();
-  private readonly unsaved: { name: string; failure: number; error: unknown; json: string }[] = [];
+  private unsaved: { call: Call; name: string; failure: number; error: unknown; json: string }[] = [];
   /** The errors that are saved, with the names of their steps. */
   private readonly saved = new Map<unknown, string>();
   private saving = Promise.resolve();
 
-  constructor(private readonly lease: JobLease, private readonly journal: Journal) {}
+  constructor(private readonly lease: JobLease, private readonly journal: Journal, private readonly way: Way) {}
 
   /** Is a failure unsaved? Trying the failed step again is not going on, so those of `next` do not count. */
   isPending(next?: string): boolean {
@@ -29,33 +36,49 @@ export class StepFailures {
   /** Throws what this call of the step has thrown in an earlier run. */
   async replay(call: Call, name: string): Promise<void> {
     const failure = (this.counts.get(name) ?? 0) + 1;
-    const step = await this.journal.recall(call, name, ['failed'], { failure });
+    const step = await this.journal.recall(call, name, ['failed', 'cancelled'], { failure });
     if (!isWritten(step)) return;
-    const error = fromSaved(await unseal(this.lease.source.codec, step.result) as SavedError);
     this.counts.set(name, failure);
+    this.way.expect(name, step.then);
+    if (step.outcome === 'cancelled') throw new Cancelled(name);
+    const error = fromSaved(await unseal(this.lease.source.codec, step.result) as SavedError);
     this.saved.set(error, name);
     call.hasFailed = true;
     throw error;
   }
 
-  note(name: string, error: unknown): void {
+  /** The number of the step's first failure that is not saved. */
+  firstUnsaved(name: string): number {
+    return this.unsaved.find((one) => one.name === name)?.failure ?? (this.counts.get(name) ?? 0) + 1;
+  }
+
+  /** The server has saved a cancellation as this failure, so a replay skips the tries that were not saved. */
+  noteCancelled(name: string, failure: number): void {
+    this.unsaved = this.unsaved.filter((one) => one.name !== name);
+    this.counts.set(name, failure);
+    this.lease.commits.note({ step: name, failure });
+  }
+
+  note(call: Call, name: string, error: unknown): void {
     const failure = (this.counts.get(name) ?? 0) + 1;
     this.counts.set(name, failure);
     // The handler may change the error before it is saved.
-    this.unsaved.push({ name, failure, error, json: stringify(toSaved(error)) as string });
+    this.unsaved.push({ call, name, failure, error, json: stringify(toSaved(error)) as string });
   }
 
   /** No branch goes on until the failures so far are saved. */
-  save(next?: string): Promise<void> {
+  save(next?: { call: Call; position: Position }): Promise<void> {
     const { source: { codec }, commits } = this.lease;
-    if (!this.isPending(next)) return this.saving;
+    if (!this.isPending(next?.position.step)) return this.saving;
     const failures = this.unsaved.splice(0);
     return this.saving = this.saving.then(async () => {
-      for (const { name, failure, error, json } of failures) {
+      for (const { call, name, failure, error, json } of failures) {
         const stored = codec ? (await seal(codec, { json })).json : json;
+        const position = next && leadsTo(call, next.call) ? next.position : undefined;
+        const options = { failure, aside: call.isAside, next: position };
         // If the job is lost, the next step finds that out.
         await commits.saving({ step: name, failure },
-          (receipt) => this.journal.calls.saveStep(receipt, name, stored, failure));
+          (receipt) => this.journal.calls.saveStep(receipt, name, stored, options));
         this.saved.set(error, name);
       }
     });

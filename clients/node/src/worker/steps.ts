@@ -4,27 +4,32 @@ import { checked, checkFunction, kindOf, warnOnce } from '../checks';
 import { seal, sendSealed, unseal } from '../codec';
 import { interval, milliseconds, type Duration } from '../duration';
 import { encode, resultToJson } from '../encoding';
-import { codeOf, ignore, Interruption, Misplaced, SavedFailure } from '../errors';
-import type { ChildJob, ChildrenOptions, JobEnd, TransactionOptions, WaitOptions } from '../flow-types';
+import { codeOf, Diverged, ignore, Interruption, Misplaced, SavedFailure, StepTimeout } from '../errors';
+import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, TransactionOptions, WaitOptions } from '../flow-types';
 import { parse } from '../json';
-import { Waiting } from '../signals';
-import type { ConsumerCalls, Wait } from '../sql/consumer';
+import { Cancelled, isCancellation, Postpone, Waiting } from '../signals';
+import type { ConsumerCalls, Position, Step, Wait } from '../sql/consumer';
 import { isDatabase } from '../sql/drivers';
 import { checkedFlow, ProducerCalls } from '../sql/producer';
 import { atomically, isRefusedCommit } from '../sql/transactions';
+import type { Abort } from './abort';
 import { Branches, Heeded, nextTurn, type Call } from './branches';
 import { breaksConnection } from './connection';
 import type { JobLease } from './lease';
 import { isWritten, Journal, keyOf } from './journal';
+import type { Verdict } from './protocol';
 import { callsIn, openerIn } from './source';
 import { StepFailures } from './step-failures';
-import { REQUEUE, Unsaved, verdictFor, verdictOnThrow, type Ending } from './verdicts';
+import { limitsOf, STEP_OPTIONS, withTimeLimit, type Limits } from './step-limits';
+import { COMPLETE, REQUEUE, Unsaved, verdictFor, verdictOnThrow, type Ending } from './verdicts';
+import { Way } from './way';
 
 /** What `Steps` needs of the run that has its job. */
 export interface StepHost {
   isStopping(): boolean;
   /** Stops waiting for the handler, as if it had thrown this. */
   giveUp(error: Error): void;
+  interrupt(kind: 'timeout', reason: Interruption): void;
 }
 
 /** A step whose work is running. */
@@ -33,10 +38,12 @@ interface Scope {
   name: string;
   call: Call;
   isTransaction: boolean;
+  abort: Abort;
   /** What a call from its work was refused with. */
   refusal?: Error;
 }
 
+type Kind = 'step' | 'wait' | 'signal';
 type Save = (value: unknown, calls: ConsumerCalls) => Promise<void>;
 
 /** After so many refused steps in a row, the handler is a loop that catches everything. */
@@ -44,10 +51,18 @@ const MAX_REFUSALS = 1000;
 const TOO_LARGE = '54000';
 const NOT_SAVED = new Error('the step is saved already, or its job is lost');
 /** The outcomes that a wait can have. */
-const SIGNAL = ['pending', 'timed_out', 'signalled'] as const;
-const JOBS = ['pending', 'timed_out', 'ended'] as const;
+const SIGNAL = ['pending', 'timed_out', 'cancelled', 'signalled'] as const;
+const JOBS = ['pending', 'timed_out', 'cancelled', 'ended'] as const;
 
 const scopes = new AsyncLocalStorage<Scope>();
+/** The jobs in whose `cancellable` the caller is. A handler of batches has several. */
+const blocks = new AsyncLocalStorage<ReadonlySet<Steps>>();
+
+/** Has the wait ended? Throws if a cancellation has ended it. */
+function hasEnded(name: string, step: Step): boolean {
+  if (step.outcome === 'cancelled') throw new Cancelled(name);
+  return isWritten(step);
+}
 
 function resultJson(name: string, value: unknown): string {
   try {
@@ -70,6 +85,7 @@ export class Steps {
   private readonly journal: Journal;
   private readonly failures: StepFailures;
   private readonly branches: Branches;
+  private readonly way = new Way(() => { this.branches.resume(true); });
   /** How often each name is in use. Only that of a signal may be repeated. */
   private readonly uses = new Map<string, number>();
   private readonly signals = new Set<string>();
@@ -79,20 +95,30 @@ export class Steps {
   private refusal?: Error;
   private refusals = 0;
   /** How the delivery ends, whatever the handler does. */
-  private exit?: 'wait' | 'requeue' | { error: unknown };
+  private exit?: 'wait' | 'requeue' | 'cancelled' | { error: unknown };
   private ending?: Ending;
   /** The handler has ended, and does not complete the job. */
   private hasFailed = false;
   private hasWaitInStep = false;
+  /** Once a step is saved, the attempts restart with this one. Is it then the job's last? */
+  private readonly isOnlyAttempt: boolean;
 
-  constructor(private readonly lease: JobLease, private readonly host: StepHost) {
-    this.journal = new Journal(lease, () => this.lose());
-    this.failures = new StepFailures(lease, this.journal);
+  constructor(
+    private readonly lease: JobLease, private readonly host: StepHost, private readonly job: { verdict?: Verdict },
+  ) {
+    this.isOnlyAttempt = lease.taken.attempt === 1 && Boolean(lease.taken.is_last);
+    this.journal = new Journal(lease, this.way, () => this.lose());
+    this.failures = new StepFailures(lease, this.journal, this.way);
     this.branches = new Branches(lease.taken.attempt > 1, () => { this.unwind('wait'); });
   }
 
   get hasExited(): boolean {
     return this.exit !== undefined;
+  }
+
+  /** What interrupts the caller. */
+  get abort(): Abort {
+    return this.scope?.abort ?? this.lease.abort;
   }
 
   /** A wait has unwound the handler, and with it the branches beside that wait. */
@@ -109,6 +135,21 @@ export class Steps {
   checkCompletion(): void {
     this.checkOutside('complete()');
     if (this.refusal) throw this.refusal;
+    const error = this.way.divergence();
+    if (error) this.refuse(error);
+  }
+
+  async cancellable(work: () => unknown): Promise<unknown> {
+    checkFunction(work, 'the argument of cancellable');
+    return await blocks.run(new Set(blocks.getStore()).add(this), work);
+  }
+
+  /** It counts as a call, so that a wait beside it does not hold up its branch. */
+  hadPassed(name: string): Promise<boolean> {
+    return this.track(async () => {
+      if (typeof name !== 'string' || name === '') throw new TypeError('hadPassed needs a name');
+      return this.journal.hadPassed(name);
+    }, 'question');
   }
 
   /** The same as queen.step_key. */
@@ -120,14 +161,15 @@ export class Steps {
     return bytes.toString('hex', 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
   }
 
-  step(name: string, work: () => unknown, surplus: unknown): Promise<unknown> {
+  step(name: string, work: () => unknown, options: StepOptions): Promise<unknown> {
     return this.named(name, 'step', (call) => {
       checkFunction(work, `the work of step "${name}"`);
-      if (Object.keys(surplus ?? {}).length) {
-        throw new Misplaced(`step "${name}" takes no options, since a transaction could undo it; use job.transaction`);
+      if (isDatabase(options) || 'transaction' in Object(options) || Object.values(options).some(isDatabase)) {
+        throw new Misplaced(`step "${name}" takes no transaction, since that could undo it; use job.transaction`);
       }
-      return this.once(call, name, async (save) => {
-        await save(await this.within({ name, call, isTransaction: false }, work), this.journal.calls);
+      const limits = limitsOf(checked(options, STEP_OPTIONS));
+      return this.once(call, name, limits, async (save) => {
+        await save(await this.limited({ name, call, isTransaction: false }, limits, work), this.journal.calls);
       });
     });
   }
@@ -137,9 +179,10 @@ export class Steps {
       const { source } = this.lease;
       checkFunction(work, `the work of step "${name}"`);
       if (isDatabase(options)) throw new TypeError('transaction() takes its pool as { using }');
-      const open = openerIn(source, checked(options, ['using']).using, 'using');
-      return this.once(call, name, (save) => atomically(open,
-        (transaction) => this.within({ name, call, isTransaction: true }, () => work(transaction as never)),
+      const open = openerIn(source, checked(options, ['using', ...STEP_OPTIONS]).using, 'using');
+      const limits = limitsOf(options);
+      return this.once(call, name, limits, (save) => atomically(open,
+        (transaction) => this.limited({ name, call, isTransaction: true }, limits, () => work(transaction as never)),
         (transaction, value) => save(value, callsIn(transaction, 'transaction()', source)())));
     });
   }
@@ -147,10 +190,11 @@ export class Steps {
   sleep(name: string, time: Duration | Date): Promise<void> {
     return this.named(name, 'wait', async (call) => {
       const timeout = interval(Math.max(milliseconds(time instanceof Date ? time.getTime() - Date.now() : time), 0));
-      await this.goOn(name);
-      if (isWritten(await this.journal.recall(call, name, SIGNAL))) return;
+      await this.goOn(call, name);
+      if (hasEnded(name, await this.journal.recall(call, name, SIGNAL))) return;
       this.checkWait(name);
-      await this.wait(call, { name, timeout, options: { sleep: true } });
+      await this.approach(call, name, SIGNAL);
+      await this.wait(call, { name, timeout, options: { sleep: true, cancellable: call.isCancellable } });
     });
   }
 
@@ -158,16 +202,18 @@ export class Steps {
     return this.named(name, 'signal', async (call, nth) => {
       const timeout = interval(checked(options, ['timeout']).timeout);
       const place = nth > 1 ? { round: nth } : {};
-      await this.goOn(name);
+      const own = { ...place, cancellable: call.isCancellable };
+      await this.goOn(call, name, nth);
       let step = await this.journal.recall(call, name, SIGNAL, place);
       if (!isWritten(step)) {
-        step = await this.journal.look(name, SIGNAL, place);
+        await this.approach(call, name, SIGNAL, nth);
+        step = await this.journal.look(name, SIGNAL, own);
         // Only the next run learns in which order it and the waits beside it have ended.
         if (isWritten(step) && this.branches.hasRival(call)) throw this.unwind('requeue');
       }
-      if (!isWritten(step)) {
+      if (!hasEnded(name, step)) {
         this.checkWait(name);
-        await this.wait(call, { name, timeout, options: place });
+        await this.wait(call, { name, timeout, options: own });
       }
       if (step.outcome === 'timed_out') return undefined;
       // A signal without a value must not look like a timeout.
@@ -179,34 +225,36 @@ export class Steps {
     return this.named(name, 'wait', async (call) => {
       const { journal, lease: { source: { codec, node }, commits } } = this;
       const { onFailure, timeout } = checked(options, ['onFailure', 'timeout']);
-      const wait = { name, timeout: interval(timeout) };
+      const cancellable = call.isCancellable;
+      const wait = { name, timeout: interval(timeout), options: { cancellable } };
       const own = checkedFlow(jobs);
-      await this.goOn(name);
+      await this.goOn(call, name);
       const step = await journal.recall(call, name, JOBS);
-      if (isWritten(step)) return journal.endsOf(name, step);
+      if (hasEnded(name, step)) return journal.endsOf(name, step);
       this.checkWait(name);
+      await this.approach(call, name, JOBS);
       // A proxy cannot check the lease.
       if (node && commits.receipt.committed) await journal.look(name, JOBS);
       const parent = node ? this.lease.taken : commits.receipt;
       await sendSealed(codec, own.map(({ message }) => encode(message)),
         () => node?.callsOnProxy?.() ?? new ProducerCalls(journal.execute),
-        (calls, encoded) => journal.repeating(() => calls.enqueueChildren(parent, name, encoded, own, onFailure)),
-      ).catch((error: unknown) => {
-        if (codeOf(error) === 'QN001') this.lose();
-        throw error;
-      });
+        (calls, encoded) => journal.repeating(
+          () => calls.enqueueChildren(parent, name, encoded, own, { on_failure: onFailure, cancellable })),
+      ).catch(journal.rethrow);
       commits.note({ step: name });
-      return own.length === 0 && step.outcome === 'absent' ? [] : this.wait(call, wait);
+      // Only the server knows whether a cancellable call has met a cancellation.
+      return own.length === 0 && step.outcome === 'absent' && !cancellable ? [] : this.wait(call, wait);
     });
   }
 
   needs(): Promise<Record<string, JobEnd>> {
     return this.track(async (call) => {
+      this.way.note({ step: 'needs', round: 1 });
       const step = await this.journal.recall(call, 'needs', JOBS);
       if (step.outcome === 'pending') await this.wait(call, { name: 'needs' });
       const ends = isWritten(step) ? await this.journal.endsOf('needs', step) : [];
       return Object.fromEntries(ends.map((end) => [end.name ?? end.id, end]));
-    });
+    }, 'question');
   }
 
   /** The handler has ended. The promise ends with the steps that are under way. */
@@ -222,8 +270,19 @@ export class Steps {
 
   /** The handler has failed with this error, and its steps have ended. */
   noteError(error: unknown): void {
+    if (this.lease.abort.reason) return;
+    if (this.lease.isCancelled && isCancellation(error)) {
+      this.noteCompletion();
+      this.exit ??= 'cancelled';
+    }
     const escaped = this.failures.escaped(error);
-    if (escaped && !this.lease.abort.reason) this.exit ??= { error: escaped };
+    if (escaped) this.exit ??= { error: escaped };
+  }
+
+  /** The handler would complete the job, and its steps have ended. */
+  noteCompletion(): void {
+    const error = this.way.divergence();
+    if (error && !this.lease.abort.reason) this.exit ??= { error };
   }
 
   skippedWait(): Promise<string | undefined> {
@@ -234,13 +293,15 @@ export class Steps {
   async leave(): Promise<void> {
     const { lease, exit, journal } = this;
     if (typeof exit === 'object') {
-      const isFinal = exit.error instanceof Misplaced || exit.error instanceof SavedFailure
+      const isFinal = [Misplaced, SavedFailure, Diverged].some((kind) => exit.error instanceof kind)
         || (exit.error === this.refusal && codeOf(exit.error) === TOO_LARGE);
       lease.verdict = verdictOnThrow(exit.error, isFinal ? 'fail' : 'retry');
       lease.thrown = exit;
       return;
     }
-    lease.verdict = REQUEUE;
+    // The server knows of the cancellation, and ends the job accordingly.
+    lease.verdict = exit === 'cancelled' ? COMPLETE : REQUEUE;
+    if (exit === 'cancelled') return;
     lease.isWaiting = !(this.refusal instanceof Interruption);
     const [first, ...others] = this.waits.values();
     if (exit !== 'wait' || !first) return;
@@ -259,14 +320,18 @@ export class Steps {
   }
 
   /** Replays a step, or performs it. */
-  private async once(call: Call, name: string, perform: (save: Save) => Promise<void>): Promise<unknown> {
+  private async once(
+    call: Call, name: string, { maxAttempts }: Limits, perform: (save: Save) => Promise<void>,
+  ): Promise<unknown> {
     const { journal, lease: { source: { codec }, commits } } = this;
-    await this.goOn(name);
+    await this.goOn(call, name);
     await this.failures.replay(call, name);
     const saved = await journal.recall(call, name, ['saved']);
     if (isWritten(saved)) return unseal(codec, saved.result);
+    await this.approach(call, name, ['saved']);
     // Unwinding would undo a step around this one.
     if (!this.scope && this.host.isStopping()) throw this.unwind('requeue');
+    const hasAttemptLeft = await this.begin(call, name, maxAttempts);
 
     const state: { json?: string; isSaving?: boolean; mayBeSaved?: boolean } = {};
     try {
@@ -276,7 +341,8 @@ export class Steps {
         if (this.lease.abort.reason) throw this.lease.abort.reason;
         const json = state.json = value === undefined ? undefined : resultJson(name, value);
         const stored = codec && json !== undefined ? (await seal(codec, { json })).json : json;
-        const isSaved = await commits.saving({ step: name }, (receipt) => calls.saveStep(receipt, name, stored));
+        const isSaved = await commits.saving(
+          { step: name }, (receipt) => calls.saveStep(receipt, name, stored, { aside: call.isAside }));
         state.mayBeSaved = true;
         if (!isSaved) throw NOT_SAVED;
         state.isSaving = false;
@@ -293,19 +359,63 @@ export class Steps {
       if (error === NOT_SAVED) this.lose();
       // A commit whose connection has broken may still be under way.
       call.hasFailed = !state.isSaving && (!state.mayBeSaved || isRefusedCommit(error));
-      call.onAnswer = () => { this.noteFailure(name, error); };
+      if (call.hasFailed && maxAttempts !== undefined && this.endsAttempt(error, hasAttemptLeft)) {
+        this.refuse(error, new Waiting());
+      }
+      call.onAnswer = () => { this.noteFailure(call, name, error); };
       throw error;
     }
     this.noteProgress();
     return state.json === undefined ? undefined : parse(state.json);
   }
 
+  /** The handler has come to a step or wait that is not written. */
+  private async approach(call: Call, name: string, expected: readonly Step['outcome'][], round = 1): Promise<void> {
+    const { source: { queue, test }, taken: { id } } = this.lease;
+    const position = { step: name, round };
+    // Another branch may still be on its way to the call that is owed. A step around this one has begun already.
+    if (this.way.isOwing && !call.isNested && !await this.branches.pause(call)) {
+      const error = this.refusal || this.hasFailed ? undefined : this.way.divergence(position);
+      throw error ?? this.unwind(undefined);
+    }
+    // This finds the job lost, unless it has asked for cleanup.
+    if (await test?.events.cancels(queue, id, position)) await this.journal.look(name, expected, { round });
+  }
+
+  /** Tells the server of a step that is cancellable or has `maxAttempts`. Returns whether an attempt is left. */
+  private async begin(call: Call, name: string, maxAttempts?: number): Promise<boolean> {
+    if (!call.isCancellable && maxAttempts === undefined) return false;
+    const failure = this.failures.firstUnsaved(name);
+    const answer = await this.journal.calls.beginStep(this.lease.commits.receiptFor(name), name,
+      { cancellable: call.isCancellable, max_attempts: maxAttempts, failure });
+    if (answer === 'lost') this.lose();
+    if (answer === 'cancelled') {
+      this.failures.noteCancelled(name, failure);
+      throw new Cancelled(name);
+    }
+    if (maxAttempts !== undefined) this.lease.taken.is_last = answer === 'last_attempt';
+    return answer !== 'last_attempt';
+  }
+
+  /** Does this error of a step with `maxAttempts` unwind the handler, instead of being thrown into it? */
+  private endsAttempt(error: unknown, hasAttemptLeft: boolean): boolean {
+    if (error instanceof Waiting || typeof this.exit === 'object' || this.lease.abort.reason) return false;
+    return (hasAttemptLeft || error instanceof Postpone) && this.job.verdict?.outcome !== 'fail';
+  }
+
   private noteProgress(): void {
-    const { taken } = this.lease;
-    // The server has restarted the attempts.
-    if (taken.attempt > 1) taken.is_last = false;
+    this.lease.taken.is_last = this.isOnlyAttempt;
     // The waits have not outlasted this step, whose branch can go on in the next run.
     if (this.isCutShort) this.exit = 'requeue';
+  }
+
+  private limited(step: Omit<Scope, 'steps' | 'abort'>, { timeLimit }: Limits, work: () => unknown): Promise<unknown> {
+    const { name } = step;
+    const { source: { test }, taken: { id } } = this.lease;
+    if (test?.events.timesOut(id, name)) return Promise.reject(new StepTimeout(name));
+    const run = (abort: Abort) => this.within({ ...step, abort }, work);
+    if (timeLimit === undefined) return run(this.abort);
+    return withTimeLimit(name, timeLimit, this.abort, run, (reason) => { this.host.interrupt('timeout', reason); });
   }
 
   private async within(step: Omit<Scope, 'steps'>, work: () => unknown): Promise<unknown> {
@@ -313,8 +423,14 @@ export class Steps {
     scope.call.isWorking = true;
     // The answers of other calls were held back until this one had its rank.
     this.branches.schedule();
+    const checkTime = () => {
+      if (scope.abort.reason instanceof StepTimeout) throw scope.abort.reason;
+    };
     try {
-      const value = await scopes.run(scope, work);
+      // A step around this one may have run out of time.
+      checkTime();
+      // Work that ends after its signal may be incomplete, and its own error would not name the step.
+      const value = await scopes.run(scope, async () => await work()).finally(checkTime);
       // The work has caught it.
       if (scope.refusal) throw scope.refusal;
       return value;
@@ -323,11 +439,11 @@ export class Steps {
     }
   }
 
-  private noteFailure(name: string, error: unknown): void {
+  private noteFailure(call: Call, name: string, error: unknown): void {
     if (error instanceof Waiting || typeof this.exit === 'object' || this.lease.abort.reason) return;
     // The handler is unwinding, so it cannot deal with the error, and no wait would bring the job back for it.
     if (this.isCutShort) this.exit = { error };
-    this.failures.note(name, error);
+    this.failures.note(call, name, error);
     this.stopAfterFailure();
   }
 
@@ -337,13 +453,13 @@ export class Steps {
   }
 
   /** The handler goes on to a step or a wait, so the failures that it has seen by now must stay true. */
-  private async goOn(name: string): Promise<void> {
+  private async goOn(call: Call, name: string, round = 1): Promise<void> {
     if (this.failures.isPending(name)) {
       // A limit on concurrency starts the next step while the error is still on its way out of the handler.
       await nextTurn();
       if (this.hasFailed && this.refusal) throw this.refusal;
     }
-    await this.failures.save(name);
+    await this.failures.save({ call, position: { step: name, round } });
   }
 
   private checkOutside(what: string): void {
@@ -357,9 +473,7 @@ export class Steps {
     if (scope) this.refuse(new Misplaced(`the wait "${name}" is inside step "${scope.name}"; move it out`));
   }
 
-  private named<T>(
-    name: string, kind: 'step' | 'wait' | 'signal', work: (call: Call, nth: number) => Promise<T>,
-  ): Promise<T> {
+  private named<T>(name: string, kind: Kind, work: (call: Call, nth: number) => Promise<T>): Promise<T> {
     return this.track(async (call) => {
       const { uses } = this;
       checkName(name);
@@ -374,6 +488,9 @@ export class Steps {
       }
       if (kind === 'signal') this.signals.add(name);
       uses.set(name, nth);
+      const position: Position = { step: name, round: nth };
+      this.way.note(position);
+      this.lease.source.test?.events.note(position);
       try {
         return await work(call, nth);
       } catch (error) {
@@ -381,22 +498,25 @@ export class Steps {
         uses.set(name, nth - 1);
         throw error;
       }
-    }, kind !== 'step');
+    }, kind);
   }
 
-  private track<T>(work: (call: Call) => Promise<T>, isWait = false): Promise<T> {
+  private track<T>(work: (call: Call) => Promise<T>, kind: Kind | 'question'): Promise<T> {
     const refusal = this.refusal ?? this.lease.abort.reason;
     if (refusal && this.branches.isEmpty && ++this.refusals > MAX_REFUSALS) {
       if (!this.ending) this.host.giveUp(refusal);
       return new Promise(ignore);
     }
     if (refusal && (this.ending ?? this.branches.wasImpatient)) this.warnOfHoldUp();
-    const call: Call = { rank: -1, isWait, isUnheeded: isWait };
+    const isWait = kind === 'wait' || kind === 'signal';
+    const call: Call = { rank: -1, isWait, isUnheeded: isWait, isNested: this.scope !== undefined };
+    if (call.isNested || kind === 'question') call.isAside = true;
+    else if (!this.lease.isCancelled && blocks.getStore()?.has(this)) call.isCancellable = true;
     let result: Promise<T> = this.branches.run(
       call, () => (refusal ? Promise.reject(refusal) : work(call)).catch((error: unknown) => this.raise(call, error)),
     ).finally(() => {
       // A handler that unwinds never gets to await its other steps, whose rejections would end the process.
-      if (this.refusal ?? this.lease.abort.reason) result.catch(ignore);
+      if (this.refusal ?? this.lease.abort.reason ?? this.lease.isCancelled) result.catch(ignore);
     });
     if (isWait) result = Object.assign(Heeded.resolve(result), { onHeed: () => { call.isUnheeded = false; } });
     return result;
@@ -404,8 +524,12 @@ export class Steps {
 
   /** Only the failure of a step's own work is replayed, so a handler must not act on any other error. */
   private raise(call: Call, error: unknown): never {
+    if (error instanceof Cancelled && !call.hasFailed) {
+      call.hasFailed = true;
+      call.onAnswer = () => { this.lease.isCancelled = true; };
+    }
     const isOwn = call.hasFailed === true || error instanceof Waiting || this.lease.abort.reason !== undefined;
-    if (error instanceof Misplaced || !isOwn) this.refuse(error as Error);
+    if (error instanceof Misplaced || !isOwn) this.refuse(error);
     throw error;
   }
 
@@ -440,12 +564,13 @@ export class Steps {
     return this.refusal;
   }
 
-  private refuse(error: Error): never {
+  /** The attempt fails with `error`, and the handler is unwound with `shown`. */
+  private refuse(error: unknown, shown = error as Error): never {
     const { scope } = this;
-    if (scope) scope.refusal = error;
-    if (!(this.refusal instanceof Interruption)) [this.exit, this.refusal] = [{ error }, error];
-    this.branches.unwind(error);
-    throw error;
+    if (scope) scope.refusal = shown;
+    if (!(this.refusal instanceof Interruption)) [this.exit, this.refusal] = [{ error }, shown];
+    this.branches.unwind(shown);
+    throw shown;
   }
 
   private lose(): never {

@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import { isatty } from 'node:tty';
 import { inspect } from 'node:util';
 import type { ClientConfig } from 'pg';
-import { checkDefaults, checkFunction, checkOptions, kindOf, textOf, warnOnce } from '../checks';
+import { checkDefaults, checkFunction, checkOptions, count, kindOf, textOf, warnOnce } from '../checks';
 import { checkCodec } from '../codec';
 import { clientConfig } from '../config';
 import { milliseconds, SECOND } from '../duration';
@@ -55,12 +55,6 @@ function safely(logger: Logger): Logger {
     }
   };
   return { info: write('info'), warn: write('warn') };
-}
-
-function count(value: number, name: string, most = Infinity, least = 1): number {
-  if (Number.isInteger(value) && value >= least && value <= most) return value;
-  const range = most < Infinity ? `from ${least} to ${most}` : `of at least ${least}`;
-  throw new RangeError(`${name} must be an integer ${range}`);
 }
 
 function flag(value: unknown, name: string): boolean {
