@@ -166,6 +166,8 @@ export async function runJobs<Queues>(
   const sources = own.map((source) => ({ ...source, node, test, suspects: new Map<string, number>() }));
   if (sources.length === 0) warnOnce('runJobs has no handler to run');
 
+  const logs = sources.filter(({ group }) => group !== undefined);
+  if (logs.length) await calls.declare(declarationOf(logs), {});
   for (const { queue } of scheduled ? sources.filter(({ group }) => group === undefined) : []) {
     for (const job of await admin.waitingJobs(queue, undefined, true)) await admin.runJob(queue, job.id);
   }
@@ -305,8 +307,8 @@ async function reportsOf(lease: Lease, messages: unknown[], cancelled: Set<strin
     })));
   }
   const { id, headers, type } = lease.taken;
-  const hasEnded = outcome === 'complete' || lease.abort.reason?.kind === 'lost';
-  const isCancelled = hasEnded && (lease.isCancelled || cancelled.has(id));
+  const isRemoved = cancelled.has(id) && lease.abort.reason?.kind === 'lost';
+  const isCancelled = isRemoved || (lease.isCancelled && outcome === 'complete');
   return [{
     queue, id, ...typeField(headers ?? { queen_type: type }), message: await peek(codec, messages[0]),
     ...isCancelled ? { outcome: 'cancelled' } : ending,

@@ -35,24 +35,25 @@ const order = (ran) => async (job) => {
     if (!(error instanceof Cancelled)) throw error;
     ran.push(error.message.split('"')[1]);
     await job.cancellable(() => step('refund'));
-    await job.sleep('cool', 0);
+    await job.sleep('cool', '1 day');
     throw new Error('refunded', { cause: new AggregateError([error]) });
   }
 };
 
-for (const cancelAt of ['settle', 'none', 'parts', 'approval', 'ship']) {
+for (const cancelAt of ['charge', 'settle', 'none', 'parts', 'approval', 'ship']) {
   test(`a job that is cancelled at "${cancelAt}" cleans up, and each replay meets that at the same call`, () => {
-    const ran = [];
+    const [ran, before] = [[], cancelAt === 'charge' ? [] : ['charge']];
     return simulate(order(ran), async ({ run }) => {
-      const { outcome, error } = await run({ cancelAt });
-      assert.deepEqual([outcome, error, ran], ['cancelled', undefined, ['charge', cancelAt, 'refund', cancelAt]]);
+      await run({ cancelAt });
+      const { outcome, error } = await run({ scheduled: true });
+      assert.deepEqual([outcome, error, ran], ['cancelled', undefined, [...before, cancelAt, 'refund', cancelAt]]);
     });
   });
 }
 
 test('a job that has not asked for cleanup ends at once, and one that is not cancelled completes', async () => {
   const ran = [];
-  await simulate(order(ran), async ({ run }) => {
+  await simulate((job) => job.step('charge', () => ran.push('charge')), async ({ run }) => {
     assert.deepEqual([(await run({ cancelAt: 'charge' })).outcome, ran], ['cancelled', []]);
   });
   await simulate(order(ran), async ({ run }) => {
@@ -92,7 +93,7 @@ test('only the branch in the block is cancelled, and no step inside another', ()
   });
 });
 
-test('a cancellation takes the place of the tries that were not saved', () => {
+test('a replay meets a cancellation at the same try of a step', () => {
   const seen = [];
   let cancel;
   return simulate(async (job) => {
@@ -102,6 +103,23 @@ test('a cancellation takes the place of the tries that were not saved', () => {
   }, async ({ run, client, queue, id }) => {
     cancel = () => client.cancelJob(queue, id);
     assert.deepEqual([(await run()).outcome, seen], ['cancelled', ['Cancelled', 'Cancelled']]);
+  });
+});
+
+test('no branch of a cancelled block goes on beside the refund, but each finishes its own cleanup', () => {
+  const [ran, refunding] = [[], gate()];
+  return simulate((job) => {
+    const step = (name) => job.step(name, () => { ran.push(name); });
+    const reserve = (item) => job.sleep(item, '1 day').catch(async (error) => {
+      await step(`release ${item}`);
+      if (item === 'b') await step('apologize');
+      throw error;
+    });
+    return job.cancellable(() => Promise.all([reserve('a'), reserve('b'), refunding.then(() => step('ship'))]))
+      .catch((error) => (error instanceof Cancelled ? step('refund').then(refunding.open) : fail(error)));
+  }, async ({ run }) => {
+    assert.equal((await run({ cancelAt: 'a' })).outcome, 'cancelled');
+    assert.deepEqual(ran.sort(), ['apologize', 'refund', 'release a', 'release b']);
   });
 });
 
@@ -276,7 +294,7 @@ test("a saved error keeps getters, sets, small objects and a database's fields",
   const kept = { flags: new Set(['a']), sizes: new Map([[1, new Date(7)]]), limit: Infinity, rows: [{ none: null }] };
   const loop = { status: 402, password: 'hunter2', dsn: 'postgres://app:hunter2@db' };
   loop.self = loop;
-  const cause = await pool.query('SELECT -1::information_schema.cardinal_number').catch((error) => error);
+  const cause = await pool.query('SELECT (-1)::information_schema.cardinal_number').catch((error) => error);
   const { error, json } = await replayed(() => fail(Object.assign(new Declined('no', { cause }), {
     kept, loop, due: new Money(), config: { method: 'GET', body: 'hunter2' },
   })));

@@ -3,7 +3,8 @@ import { Calls } from './calls';
 import { JOB, toJobInfo } from './job';
 import { cast, named, sql } from './statement';
 
-const WAITS_FOR_TIME = sql`(state <> 'waiting' OR wait_reason IN ('sleep', 'signal') AND wait_until IS NOT NULL)`;
+const WAITS_FOR_TIME = sql`(state <> 'waiting'
+  OR wait_reason IN ('sleep', 'signal', 'cancelling') AND wait_until IS NOT NULL)`;
 
 /** The statements that need the admin right. Only the helpers for tests use them. */
 export class AdminCalls extends Calls {

@@ -16,7 +16,9 @@ export interface Call {
   isNested?: boolean;
   /** It is nested, or has run beside another call, so a replay need not come to it. */
   isAside?: true;
-  /** The failed call in whose turn it was made, and so by the code that has got that error. */
+  /** It has met a cancellation, or comes from a block that has. */
+  isCleanup?: boolean;
+  /** The failure or cleanup in whose turn it was made, and so by the code that has got that answer. */
   follows?: Call;
   /** It is a wait whose promise the handler has neither awaited nor passed to `Promise.all` or the like. */
   isUnheeded?: boolean;
@@ -102,6 +104,8 @@ export class Branches {
   hasOvertaken = false;
   /** The waits were unwound although a branch may still have been busy. */
   wasImpatient = false;
+  /** The failure or cleanup that was answered in this turn. */
+  justAnswered?: Call;
   private readonly open = new Set<Call>();
   private readonly order = new Order();
   /** The waits that have not ended. */
@@ -109,7 +113,6 @@ export class Branches {
   /** The branches that were answered beside the open calls, and have made no further call. */
   private atLarge = 0;
   private readonly paused = new Map<Call, (isReleased: boolean) => void>();
-  private justFailed?: Call;
   private isScheduled = false;
   private timer?: NodeJS.Timeout;
   private onSettled?: () => void;
@@ -137,7 +140,6 @@ export class Branches {
     const [oldest] = this.open;
     // Any others were marked when they began.
     if (oldest && !call.isAside) call.isAside = oldest.isAside = true;
-    call.follows = this.justFailed;
     this.open.add(call);
     this.order.add(call);
     this.atLarge = Math.max(this.atLarge - 1, 0);
@@ -203,10 +205,10 @@ export class Branches {
       this.atLarge = this.isEmpty ? 0 : this.atLarge + 1;
       first.onAnswer?.();
       first.answer();
-      if (first.hasFailed) {
-        this.justFailed = first;
+      if (first.hasFailed || first.isCleanup) {
+        this.justAnswered = first;
         // This runs when no promise has anything left to do in this turn.
-        queueMicrotask(() => { process.nextTick(() => { this.justFailed = undefined; }); });
+        queueMicrotask(() => { process.nextTick(() => { this.justAnswered = undefined; }); });
       }
       this.schedule();
     } else if (this.isEmpty) {

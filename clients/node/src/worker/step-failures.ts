@@ -17,7 +17,7 @@ const leadsTo = (failed: Call, next: Call) => (
 export class StepFailures {
   /** How often each step has failed in this run, replays included. */
   private readonly counts = new Map<string, number>();
-  private unsaved: { call: Call; name: string; failure: number; error: unknown; json: string }[] = [];
+  private readonly unsaved: { call: Call; name: string; failure: number; error: unknown; json: string }[] = [];
   /** The errors that are saved, with the names of their steps. */
   private readonly saved = new Map<unknown, string>();
   private saving = Promise.resolve();
@@ -35,7 +35,7 @@ export class StepFailures {
 
   /** Throws what this call of the step has thrown in an earlier run. */
   async replay(call: Call, name: string): Promise<void> {
-    const failure = (this.counts.get(name) ?? 0) + 1;
+    const failure = this.next(name);
     const step = await this.journal.recall(call, name, ['failed', 'cancelled'], { failure });
     if (!isWritten(step)) return;
     this.counts.set(name, failure);
@@ -47,20 +47,20 @@ export class StepFailures {
     throw error;
   }
 
-  /** The number of the step's first failure that is not saved. */
-  firstUnsaved(name: string): number {
-    return this.unsaved.find((one) => one.name === name)?.failure ?? (this.counts.get(name) ?? 0) + 1;
+  /** The number of the step's next failure. */
+  next(name: string): number {
+    return (this.counts.get(name) ?? 0) + 1;
   }
 
-  /** The server has saved a cancellation as this failure, so a replay skips the tries that were not saved. */
-  noteCancelled(name: string, failure: number): void {
-    this.unsaved = this.unsaved.filter((one) => one.name !== name);
+  /** The server has saved a cancellation as that failure. Earlier tries stay, so that a replay meets it at this one. */
+  noteCancelled(name: string): void {
+    const failure = this.next(name);
     this.counts.set(name, failure);
     this.lease.commits.note({ step: name, failure });
   }
 
   note(call: Call, name: string, error: unknown): void {
-    const failure = (this.counts.get(name) ?? 0) + 1;
+    const failure = this.next(name);
     this.counts.set(name, failure);
     // The handler may change the error before it is saved.
     this.unsaved.push({ call, name, failure, error, json: stringify(toSaved(error)) as string });

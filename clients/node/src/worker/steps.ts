@@ -13,6 +13,7 @@ import { isDatabase } from '../sql/drivers';
 import { checkedFlow, ProducerCalls } from '../sql/producer';
 import { atomically, isRefusedCommit } from '../sql/transactions';
 import type { Abort } from './abort';
+import { Block, blockOf } from './blocks';
 import { Branches, Heeded, nextTurn, type Call } from './branches';
 import { breaksConnection } from './connection';
 import type { JobLease } from './lease';
@@ -55,8 +56,6 @@ const SIGNAL = ['pending', 'timed_out', 'cancelled', 'signalled'] as const;
 const JOBS = ['pending', 'timed_out', 'cancelled', 'ended'] as const;
 
 const scopes = new AsyncLocalStorage<Scope>();
-/** The jobs in whose `cancellable` the caller is. A handler of batches has several. */
-const blocks = new AsyncLocalStorage<ReadonlySet<Steps>>();
 
 /** Has the wait ended? Throws if a cancellation has ended it. */
 function hasEnded(name: string, step: Step): boolean {
@@ -100,7 +99,8 @@ export class Steps {
   /** The handler has ended, and does not complete the job. */
   private hasFailed = false;
   private hasWaitInStep = false;
-  /** Once a step is saved, the attempts restart with this one. Is it then the job's last? */
+  /** A step's `maxAttempts` has replaced the job's limit. */
+  private hasOwnAttempts = false;
   private readonly isOnlyAttempt: boolean;
 
   constructor(
@@ -141,7 +141,7 @@ export class Steps {
 
   async cancellable(work: () => unknown): Promise<unknown> {
     checkFunction(work, 'the argument of cancellable');
-    return await blocks.run(new Set(blocks.getStore()).add(this), work);
+    return await new Block(this, this.lease.isCancelled).run(work);
   }
 
   /** It counts as a call, so that a wait beside it does not hold up its branch. */
@@ -385,15 +385,15 @@ export class Steps {
   /** Tells the server of a step that is cancellable or has `maxAttempts`. Returns whether an attempt is left. */
   private async begin(call: Call, name: string, maxAttempts?: number): Promise<boolean> {
     if (!call.isCancellable && maxAttempts === undefined) return false;
-    const failure = this.failures.firstUnsaved(name);
     const answer = await this.journal.calls.beginStep(this.lease.commits.receiptFor(name), name,
-      { cancellable: call.isCancellable, max_attempts: maxAttempts, failure });
+      { cancellable: call.isCancellable, max_attempts: maxAttempts, failure: this.failures.next(name) });
     if (answer === 'lost') this.lose();
     if (answer === 'cancelled') {
-      this.failures.noteCancelled(name, failure);
+      this.failures.noteCancelled(name);
+      this.noteRestart();
       throw new Cancelled(name);
     }
-    if (maxAttempts !== undefined) this.lease.taken.is_last = answer === 'last_attempt';
+    if (maxAttempts !== undefined) [this.hasOwnAttempts, this.lease.taken.is_last] = [true, answer === 'last_attempt'];
     return answer !== 'last_attempt';
   }
 
@@ -403,8 +403,14 @@ export class Steps {
     return (hasAttemptLeft || error instanceof Postpone) && this.job.verdict?.outcome !== 'fail';
   }
 
-  private noteProgress(): void {
+  /** The server restarts the attempts at a saved step, a cancellation, and the failure of a step that has its own. */
+  private noteRestart(): void {
+    this.hasOwnAttempts = false;
     this.lease.taken.is_last = this.isOnlyAttempt;
+  }
+
+  private noteProgress(): void {
+    this.noteRestart();
     // The waits have not outlasted this step, whose branch can go on in the next run.
     if (this.isCutShort) this.exit = 'requeue';
   }
@@ -458,6 +464,7 @@ export class Steps {
       // A limit on concurrency starts the next step while the error is still on its way out of the handler.
       await nextTurn();
       if (this.hasFailed && this.refusal) throw this.refusal;
+      if (this.hasOwnAttempts) this.noteRestart();
     }
     await this.failures.save({ call, position: { step: name, round } });
   }
@@ -509,11 +516,14 @@ export class Steps {
     }
     if (refusal && (this.ending ?? this.branches.wasImpatient)) this.warnOfHoldUp();
     const isWait = kind === 'wait' || kind === 'signal';
-    const call: Call = { rank: -1, isWait, isUnheeded: isWait, isNested: this.scope !== undefined };
+    const [block, follows] = [blockOf(this), this.branches.justAnswered];
+    const call: Call = { rank: -1, isWait, isUnheeded: isWait, isNested: this.scope !== undefined, follows };
     if (call.isNested || kind === 'question') call.isAside = true;
-    else if (!this.lease.isCancelled && blocks.getStore()?.has(this)) call.isCancellable = true;
+    if (block && !block.isCancellable(follows)) call.isCleanup = true;
+    else if (block && !call.isAside) call.isCancellable = true;
+    const raise = (error: unknown) => this.raise(call, error, block);
     let result: Promise<T> = this.branches.run(
-      call, () => (refusal ? Promise.reject(refusal) : work(call)).catch((error: unknown) => this.raise(call, error)),
+      call, () => (refusal ? Promise.reject(refusal) : work(call)).catch(raise),
     ).finally(() => {
       // A handler that unwinds never gets to await its other steps, whose rejections would end the process.
       if (this.refusal ?? this.lease.abort.reason ?? this.lease.isCancelled) result.catch(ignore);
@@ -523,10 +533,13 @@ export class Steps {
   }
 
   /** Only the failure of a step's own work is replayed, so a handler must not act on any other error. */
-  private raise(call: Call, error: unknown): never {
+  private raise(call: Call, error: unknown, block?: Block): never {
     if (error instanceof Cancelled && !call.hasFailed) {
-      call.hasFailed = true;
-      call.onAnswer = () => { this.lease.isCancelled = true; };
+      call.hasFailed = call.isCleanup = true;
+      call.onAnswer = () => {
+        this.lease.isCancelled = true;
+        block?.noteCancelled();
+      };
     }
     const isOwn = call.hasFailed === true || error instanceof Waiting || this.lease.abort.reason !== undefined;
     if (error instanceof Misplaced || !isOwn) this.refuse(error);
