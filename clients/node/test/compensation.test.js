@@ -53,9 +53,9 @@ for (const cancelAt of ['charge', 'settle', 'none', 'parts', 'approval', 'ship']
 
 test('a job that has not asked for cleanup ends at once, and one that is not cancelled completes', async () => {
   const ran = [];
-  await simulate((job) => job.step('charge', () => ran.push('charge')), async ({ run }) => {
-    assert.deepEqual([(await run({ cancelAt: 'charge' })).outcome, ran], ['cancelled', []]);
-  });
+  for (const handler of [(job) => job.step('a', () => ran.push('a')), (job) => job.waitForSignal('a')]) {
+    await simulate(handler, async ({ run }) => assert.equal((await run({ cancelAt: 'a' })).outcome, 'cancelled'));
+  }
   await simulate(order(ran), async ({ run }) => {
     assert.deepEqual([(await run()).result, ran], ['shipped', ['charge', 'ship']]);
   });
@@ -111,6 +111,7 @@ test('no branch of a cancelled block goes on beside the refund, but each finishe
   return simulate((job) => {
     const step = (name) => job.step(name, () => { ran.push(name); });
     const reserve = (item) => job.sleep(item, '1 day').catch(async (error) => {
+      if (error instanceof Waiting) throw error;
       await step(`release ${item}`);
       if (item === 'b') await step('apologize');
       throw error;
@@ -171,7 +172,8 @@ test("a step's attempts replace the job's, and the handler sees only the last er
   const [seen, lasts] = [[], []];
   let tries = 0;
   const { ends, effects } = await start(t, async (job) => {
-    await job.step('charge', () => fail(++tries === 3 ? new Postpone(0) : new Retry(0, `try ${tries}`)), { maxAttempts: 3 })
+    const charge = () => fail(++tries === 3 ? new Postpone(0) : new Retry(0, `try ${tries}`));
+    await job.step('charge', charge, { maxAttempts: 3 })
       .catch((error) => seen.push(error instanceof Waiting || error.message));
     await job.transaction('refund', (client) => write(client, job, 'refund').then(ignore), { using: pool });
     await job.step('mail', fail, { maxAttempts: 1 });
@@ -202,7 +204,8 @@ test('a step that ignores its time limit fails the attempt, and is not compensat
   async ({ run }) => assert.match((await run(quietly)).error, /^Timeout: step "charge" took longer/)));
 
 test('bad limits are refused before the work', async () => {
-  for (const options of [{ maxAttempts: 0 }, { maxAttempts: '3' }, { timeLimit: 0 }, { timeLimit: 'long' }, { tries: 1 }]) {
+  const bad = [{ maxAttempts: 0 }, { maxAttempts: '3' }, { timeLimit: 0 }, { timeLimit: 'long' }, { tries: 1 }];
+  for (const options of bad) {
     await simulate((job) => job.step('a', assert.fail, options).catch(ignore), async ({ run }) => {
       assert.match((await run(quietly)).error, /must be an integer|not a duration|unknown option/);
     });
@@ -222,7 +225,7 @@ for (const [end, otherWay] of Object.entries(ways)) {
     }, async ({ run }) => {
       const { outcome, error } = await run(quietly);
       assert.equal(outcome, 'dead');
-      assert.ok(error.includes(`step "reserve", an earlier run went on to "refund", but this one to ${end}\nBranch`), error);
+      assert.match(error, new RegExp(`"reserve", an earlier run went on to "refund", but this one to ${end}\nBranch`));
     });
   });
 }
@@ -305,7 +308,7 @@ test("a saved error keeps getters, sets, small objects and a database's fields",
 });
 
 test('an error that 1.4 has saved is replayed', () => simulate(
-  (job) => job.step('ship', assert.fail).catch(({ code, at, cause }) => [code, at.getTime(), cause instanceof RangeError]),
+  (job) => job.step('ship', assert.fail).catch(({ code, at, cause }) => [code, +at, cause instanceof RangeError]),
   async ({ tx, queue, run }) => {
     const inner = { cause: { error: 'RangeError: none', classes: ['RangeError', 'Error', 'Object'], fields: {} } };
     const saved = { error: 'Error: no', classes: ['Error', 'Object'], fields: { code: 'E' }, dates: { at: 7 }, inner };

@@ -133,7 +133,7 @@ test('runJobs completes nothing whose own transaction has rolled back', () => wi
   await assertEnqueued(tx, jobs, 'undone');
 }));
 
-test('timeOut ends one wait of a job in each call, or fails a step', () => simulate(async (job) => job.message === 1 && [
+test('timeOut ends one wait of a job in each call, or a step', () => simulate(async (job) => job.message === 1 && [
   (await job.children('parts', [{ message: 2 }]))[0].state,
   await job.waitForSignal('approval', { timeout: '1 day' }),
   await job.waitForSignal('approval', { timeout: '1 day' }),

@@ -74,11 +74,11 @@ export class StepFailures {
     return this.saving = this.saving.then(async () => {
       for (const { call, name, failure, error, json } of failures) {
         const stored = codec ? (await seal(codec, { json })).json : json;
-        const position = next && leadsTo(call, next.call) ? next.position : undefined;
-        const options = { failure, aside: call.isAside, next: position };
+        // The server keeps no way for a failure that is aside.
+        const way = next && leadsTo(call, next.call) ? { next: next.position } : { aside: call.isAside };
         // If the job is lost, the next step finds that out.
         await commits.saving({ step: name, failure },
-          (receipt) => this.journal.calls.saveStep(receipt, name, stored, options));
+          (receipt) => this.journal.calls.saveStep(receipt, name, stored, { failure, ...way }));
         this.saved.set(error, name);
       }
     });

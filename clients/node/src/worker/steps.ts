@@ -193,7 +193,7 @@ export class Steps {
       await this.goOn(call, name);
       if (hasEnded(name, await this.journal.recall(call, name, SIGNAL))) return;
       this.checkWait(name);
-      await this.approach(call, name, SIGNAL);
+      await this.approach(call, name);
       await this.wait(call, { name, timeout, options: { sleep: true, cancellable: call.isCancellable } });
     });
   }
@@ -206,7 +206,7 @@ export class Steps {
       await this.goOn(call, name, nth);
       let step = await this.journal.recall(call, name, SIGNAL, place);
       if (!isWritten(step)) {
-        await this.approach(call, name, SIGNAL, nth);
+        await this.approach(call, name, nth);
         step = await this.journal.look(name, SIGNAL, own);
         // Only the next run learns in which order it and the waits beside it have ended.
         if (isWritten(step) && this.branches.hasRival(call)) throw this.unwind('requeue');
@@ -232,7 +232,7 @@ export class Steps {
       const step = await journal.recall(call, name, JOBS);
       if (hasEnded(name, step)) return journal.endsOf(name, step);
       this.checkWait(name);
-      await this.approach(call, name, JOBS);
+      await this.approach(call, name);
       // A proxy cannot check the lease.
       if (node && commits.receipt.committed) await journal.look(name, JOBS);
       const parent = node ? this.lease.taken : commits.receipt;
@@ -328,10 +328,11 @@ export class Steps {
     await this.failures.replay(call, name);
     const saved = await journal.recall(call, name, ['saved']);
     if (isWritten(saved)) return unseal(codec, saved.result);
-    await this.approach(call, name, ['saved']);
+    await this.approach(call, name);
     // Unwinding would undo a step around this one.
     if (!this.scope && this.host.isStopping()) throw this.unwind('requeue');
-    const hasAttemptLeft = await this.begin(call, name, maxAttempts);
+    const mustAsk = call.isCancellable ?? maxAttempts !== undefined;
+    const hasAttemptLeft = mustAsk && await this.begin(call, name, maxAttempts);
 
     const state: { json?: string; isSaving?: boolean; mayBeSaved?: boolean } = {};
     try {
@@ -370,7 +371,7 @@ export class Steps {
   }
 
   /** The handler has come to a step or wait that is not written. */
-  private async approach(call: Call, name: string, expected: readonly Step['outcome'][], round = 1): Promise<void> {
+  private async approach(call: Call, name: string, round = 1): Promise<void> {
     const { source: { queue, test }, taken: { id } } = this.lease;
     const position = { step: name, round };
     // Another branch may still be on its way to the call that is owed. A step around this one has begun already.
@@ -378,13 +379,12 @@ export class Steps {
       const error = this.refusal || this.hasFailed ? undefined : this.way.divergence(position);
       throw error ?? this.unwind(undefined);
     }
-    // This finds the job lost, unless it has asked for cleanup.
-    if (await test?.events.cancels(queue, id, position)) await this.journal.look(name, expected, { round });
+    // A test has no heartbeat, from which a job without cleanup would learn that it has ended.
+    if (await test?.events.cancels(queue, id, position) && !call.isCancellable) await this.begin(call, name);
   }
 
-  /** Tells the server of a step that is cancellable or has `maxAttempts`. Returns whether an attempt is left. */
+  /** Asks the server before the work of a step. Returns whether an attempt is left after this one. */
   private async begin(call: Call, name: string, maxAttempts?: number): Promise<boolean> {
-    if (!call.isCancellable && maxAttempts === undefined) return false;
     const answer = await this.journal.calls.beginStep(this.lease.commits.receiptFor(name), name,
       { cancellable: call.isCancellable, max_attempts: maxAttempts, failure: this.failures.next(name) });
     if (answer === 'lost') this.lose();
