@@ -107,8 +107,9 @@ test('a replay meets a cancellation at the same try of a step', () => {
 });
 
 test('no branch of a cancelled block goes on beside the refund, but each finishes its own cleanup', () => {
-  const [ran, refunding] = [[], gate()];
+  const ran = [];
   return simulate((job) => {
+    const refunding = gate();
     const step = (name) => job.step(name, () => { ran.push(name); });
     const reserve = (item) => job.sleep(item, '1 day').catch(async (error) => {
       if (error instanceof Waiting) throw error;
