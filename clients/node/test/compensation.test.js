@@ -114,14 +114,14 @@ test('no branch of a cancelled block goes on beside the refund, but each finishe
     const reserve = (item) => job.sleep(item, '1 day').catch(async (error) => {
       if (error instanceof Waiting) throw error;
       await step(`release ${item}`);
-      if (item === 'b') await step('apologize');
+      if (item === 'b') await step('apologize').then(() => step('log'));
       throw error;
     });
     return job.cancellable(() => Promise.all([reserve('a'), reserve('b'), refunding.then(() => step('ship'))]))
       .catch((error) => (error instanceof Cancelled ? step('refund').then(refunding.open) : fail(error)));
   }, async ({ run }) => {
     assert.equal((await run({ cancelAt: 'a' })).outcome, 'cancelled');
-    assert.deepEqual(ran.sort(), ['apologize', 'refund', 'release a', 'release b']);
+    assert.deepEqual(ran.sort(), ['apologize', 'log', 'refund', 'release a', 'release b']);
   });
 });
 
