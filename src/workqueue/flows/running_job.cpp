@@ -75,6 +75,8 @@ running_job_lock(RunningJob *running, bool compensates)
 				 errmsg("job %s is locked, probably by its handler's own transaction", uuid_text(running->message_id)),
 				 errdetail("It could not be locked within queen.flush_timeout."),
 				 errhint("Make this call in that transaction, or after it has ended.")));
+	/* a handler's EXCEPTION block may have undone the request */
+	compensates = step_watch_compensates(running->message_id, compensates);
 	if (is_locked && compensates && (running->reader.row.flow & flow_compensates) == 0)
 	{
 		MessageRow row = running->reader.row;
@@ -85,8 +87,8 @@ running_job_lock(RunningJob *running, bool compensates)
 							errmsg("the option \"cancellable\" needs version 2.0 of the extension"),
 							errhint("Run ALTER EXTENSION queen UPDATE.")));
 		row.flow |= flow_compensates;
+		step_watch_ignore_cancellations();
 		replace_row(running, &row);
-		step_watch_note_compensates();
 	}
 	return is_locked && !delivery_end_if_cancelled(&running->reader) && found(running);
 }
@@ -118,12 +120,26 @@ running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew
 {
 	MessageRow row = running->reader.row;
 
-	if (max_attempts == 0)
-		return false;
 	is_anew |= job_header_count(message_row_headers(&row), step_attempts_header) == 0;
 	if (job_restart_attempts(&row, is_anew ? row.attempts - 1 : 0, max_attempts))
 		replace_row(running, &row);
-	return job_is_exhausted(&running->reader.queue, &running->reader.row, running->reader.row.attempts);
+	return is_anew;
+}
+
+void
+running_job_add_own_attempts(RunningJob *running, int32 of_step)
+{
+	const int32 own = job_attempts_limit(running->reader.queue.options.max_delivery_attempts,
+										 job_headers_anew(message_row_headers(&running->reader.row)));
+
+	(void) running_job_limit_attempts(running, of_step + own - 1, false);
+}
+
+void
+running_job_note_steps(RunningJob *running)
+{
+	if (MessageRow row = running->reader.row; (row.flow & flow_has_steps) == 0)
+		replace_row(running, &row);
 }
 
 void

@@ -11,8 +11,6 @@
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
-#include "workqueue/end/ending.h"
-#include "workqueue/flows/running_job.h"
 #include "workqueue/flows/step_way.h"
 
 namespace queen
@@ -44,6 +42,8 @@ copy_raised_error(void *arg)
 		return !write.name.is_failure && TransactionIdIsCurrentTransactionId(write.xid);
 	};
 
+	for (const StepWatch::Write &write : watch->writes)
+		watch->counted.is_past |= watch->counted.is(write.job, write.name.base) && !is_open(write);
 	if (std::ranges::none_of(watch->writes, is_open) || geterrcode() == ERRCODE_SUCCESSFUL_COMPLETION)
 		return;
 
@@ -78,7 +78,7 @@ append_for_call(StepWatch *watch, LocalArray<T> *array, const T &item)
 }
 
 void
-insert_failure(StepWatch::Write *write, const char *next)
+insert_failure(StepWatch::Write *write)
 {
 	const ErrorData *error = write->error;
 	JobStep step = step_new(write->job, step_name_stored(write->name), StepKind::failure);
@@ -93,7 +93,7 @@ insert_failure(StepWatch::Write *write, const char *next)
 	for (const auto &name : error_names)
 		if (error->*name.member != nullptr)
 			result = jsonb_with_string(result, name.key, name_from_cstring(error->*name.member));
-	step.next = tables_await_update() ? nullptr : next;
+	step.next = tables_await_update() ? nullptr : write->next;
 	step.write("failed", JsonbPGetDatum(result));
 	step_check_result(step.result);
 	(void) step_insert_or_lock(&step);
@@ -125,32 +125,25 @@ hash_of_step(const JobRef &job, const char *step)
 									   hash_bytes_extended(job.id.bytes, UUID_LEN, 0));
 }
 
-bool
-is_limited(const StepWatch *watch, const JobRef &job, const char *step)
-{
-	return watch->limited.step != nullptr && watch->limited.job == job && strcmp(watch->limited.step, step) == 0;
-}
-
 void
 raise_if_decided(StepWatch *watch)
 {
 	for (const StepWatch::Write &write : watch->writes)
-		if (watch->retried == nullptr && write.max_attempts != 0 && write.error != nullptr &&
-			!TransactionIdIsCurrentTransactionId(write.xid))
-			watch->retried = &(*(StepWatch::Write *) MemoryContextAlloc(watch->context, sizeof(write)) = write);
+		if (watch->retried == nullptr && write.is_retried && !TransactionIdIsCurrentTransactionId(write.xid))
+			watch->retried = write.error;
 	if (watch->strayed != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("%s", watch->strayed),
 						errhint("Branch only on what a saved error keeps, and guard new or removed steps with "
 								"queen.had_passed(). Then retry the job.")));
 	if (watch->retried != nullptr)
-		ReThrowError(watch->retried->error);
+		ReThrowError(watch->retried);
 }
 
 /* A null step stands for the job's end. */
 void
 check_way(StepWatch *watch, const JobRef &job, const char *step)
 {
-	StepWatch::Replay *replay = watch->replays.find(job.id);
+	StepWatch::Job *replay = watch->jobs.find(job.id);
 
 	for (; replay != nullptr && replay->reached < replay->owed.count; replay->reached++)
 		if (const StepWatch::Owed &owed = replay->owed.items[replay->reached];
@@ -166,21 +159,61 @@ check_way(StepWatch *watch, const JobRef &job, const char *step)
 		}
 }
 
-void
-owe_way_after(StepWatch *watch, const JobRef &job, const JobStep &failure, const char *failed)
+StepWatch::Job *
+job_of(StepWatch *watch, const core::Uuid &id)
 {
-	StepWatch::Replay *replay = watch->replays.find(job.id);
+	if (watch->jobs.table == nullptr)
+		watch->jobs.create("queen watched jobs", watch->context);
+	return watch->jobs.enter(id);
+}
 
-	if (replay == nullptr)
+/* A rollback undoes the latest. Returns the first of those. */
+StepWatch::Seen *
+first_undone(const StepWatch::Job *job)
+{
+	StepWatch::Seen *first = job->seen.end();
+
+	while (first != job->seen.begin() && !TransactionIdIsCurrentTransactionId(first[-1].xid))
+		first--;
+	return first;
+}
+
+void
+write_again(const JobStep &seen)
+{
+	JobStep step;
+
+	if (step_lock(seen.job, seen.name, true, &step) == StepLock::missing)
+	{
+		/* the block has also undone its children, or its signal */
+		if (seen.total == 0 && !seen.has_outcome("signalled") && seen.kind != StepKind::needs)
+			(void) step_insert(seen);
+	}
+	else if (step.outcome == nullptr || step.has_outcome(JobStep::unread) || seen.has_outcome("cancelled"))
+	{
+		step.outcome = seen.outcome;
+		step.failure = seen.failure;
+		step.created_at = seen.created_at;
+		step.written_at = seen.written_at;
+		step_update(step);
+	}
+}
+
+void
+restore(StepWatch::Job *job, RunningJob *running)
+{
+	StepWatch::Seen *seen = first_undone(job);
+
+	if (seen == job->seen.end() || !running_job_lock(running, job->compensates))
 		return;
-
-	const JobStep *known = std::ranges::lower_bound(replay->steps, failure.ended_at(), {}, &JobStep::ended_at);
-
-	while (known != replay->steps.end() && strcmp(known->name, failure.name) != 0)
-		known++;
-	if (known != replay->steps.end())
-		for (const char *step : way_after(replay->steps, known))
-			append_for_call(watch, &replay->owed, {step, failed});
+	for (; seen != job->seen.end(); seen++)
+	{
+		write_again(seen->step);
+		seen->xid = GetCurrentTransactionId();
+		if (seen->step.has_outcome("cancelled") && job->compensates)
+			running_job_begin_compensation(running);
+	}
+	running_job_note_steps(running);
 }
 
 bool
@@ -196,24 +229,14 @@ has_written_since_wait(const StepWatch *watch)
 } // namespace
 
 const char *
-step_watch_add_job(StepWatch *watch, const JobRef &job, int32 attempts, Jsonb *headers)
+step_watch_add_job(StepWatch *watch, const JobRef &job)
 {
-	MemoryContext caller = MemoryContextSwitchTo(watch->context);
+	const LocalArray<JobStep> steps = steps_of_job(job);
 
-	if (watch->replays.table == nullptr)
-	{
-		watch->replays.create("queen replays");
-		watch->reached.create("queen steps reached");
-	}
-
-	StepWatch::Replay *replay = watch->replays.enter(job.id);
-
-	replay->steps = steps_of_job(job);
-	replay->step_limit = job_header_count(headers, step_attempts_header);
-	replay->step_attempt = attempts - job_header_count(headers, retries_header);
-	steps_sort(&replay->steps);
-	MemoryContextSwitchTo(caller);
-	return wait_that_woke(replay->steps);
+	if (watch->reached.table == nullptr)
+		watch->reached.create("queen steps reached", watch->context);
+	job_of(watch, job.id)->last = way_end(steps);
+	return wait_that_woke(steps);
 }
 
 void
@@ -242,42 +265,49 @@ step_watch_check_wait(StepWatch *watch)
 	if (watch->has_refused || !has_written_since_wait(watch))
 		return;
 	watch->has_refused = true;
-	ereport(ERROR, (errcode(ERRCODE_INVALID_TRANSACTION_STATE),
-					errmsg("the handler of queue \"%s\" has modified data after its job began to wait for \"%s\"",
-						   watch->queue, step_name_shown(watch->awaited)),
-					errdetail("The call was rolled back."),
-					errhint("RETURN if the outcome of queen.await_step() is \"waiting\" or \"lost\". If the write is "
-							"meant, make it before the wait, in a step.")));
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_TRANSACTION_STATE),
+			 errmsg("the handler of queue \"%s\" has modified data after its job began to wait for \"%s\"",
+					watch->queue, step_name_shown(watch->awaited)),
+			 errdetail("The call was rolled back."),
+			 errhint("RETURN if queen.await_step() or begin_step() says \"waiting\" or \"lost\". If the write is "
+					 "meant, make it before the wait, in a step.")));
 }
 
 void
 step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt)
 {
-	const StepWatch::Replay *replay = watch->replays.find(uuid_from_datum(UUIDPGetDatum(id)));
+	StepWatch::Job *job = watch->jobs.find(uuid_from_datum(UUIDPGetDatum(id)));
 	RunningJob running = {id, receipt};
 
 	raise_if_decided(watch);
-	if (replay == nullptr || replay->reached == replay->owed.count)
+	if (job == nullptr || (job->reached == job->owed.count && first_undone(job) == job->seen.end()))
 		return;
 	receipt_reader_open(&running.reader);
 	/* it may be waiting, or have a verdict of its own */
 	if (running_job_find(&running))
+	{
 		check_way(watch, running.job, nullptr);
+		restore(job, &running);
+	}
 	receipt_reader_close(&running.reader);
 }
 
 void
 step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt)
 {
-	const int32 limit = watch->retried != nullptr ? watch->retried->max_attempts : watch->limited.limits.max_attempts;
-	const StepWatch::Replay *replay = watch->replays.find(uuid_from_datum(UUIDPGetDatum(id)));
+	const core::Uuid key = uuid_from_datum(UUIDPGetDatum(id));
+	const StepWatch::Job *job = watch->jobs.find(key);
+	const bool compensates = job != nullptr && job->compensates;
+	const bool is_past = watch->counted.is_past && watch->counted.job.id == key && watch->retried == nullptr;
 	RunningJob running = {id, receipt};
 
-	if (!watch->compensates && limit == 0)
+	if (!compensates && !is_past)
 		return;
 	receipt_reader_open(&running.reader);
-	if (running_job_lock(&running, watch->compensates))
-		(void) running_job_limit_attempts(&running, limit, replay == nullptr || replay->step_limit != limit);
+	/* the step's limit is back in the row, but the error is not the step's */
+	if (running_job_lock(&running, compensates) && is_past)
+		running_job_add_own_attempts(&running, watch->counted.limits.max_attempts);
 	receipt_reader_close(&running.reader);
 }
 
@@ -314,11 +344,12 @@ step_watch_reach(const JobRef &job, const char *step)
 		return;
 	if (watch->reached.table != nullptr)
 		(void) watch->reached.enter(hash_of_step(job, step));
-	if (watch->limited.step == nullptr || is_limited(watch, job, step))
-		return;
-	if (watch->limited.limits.time != 0)
+	watch->counted.is_past |= watch->counted.step != nullptr && !watch->counted.is(job, step);
+	if (watch->limited.limits.time != 0 && !watch->limited.is(job, step))
+	{
 		(void) watch->limit_time(0);
-	watch->limited = {};
+		watch->limited = {};
+	}
 }
 
 void
@@ -331,14 +362,26 @@ step_watch_check_way(const JobRef &job, const char *step)
 bool
 step_watch_is_replaying(const JobRef &job)
 {
-	const StepWatch::Replay *replay = current_watch != nullptr ? current_watch->replays.find(job.id) : nullptr;
-	const char *last = replay != nullptr ? way_end(replay->steps) : nullptr;
+	const StepWatch::Job *known = current_watch != nullptr ? current_watch->jobs.find(job.id) : nullptr;
 
-	return last != nullptr && current_watch->reached.find(hash_of_step(job, last)) == nullptr;
+	return known != nullptr && known->last != nullptr &&
+		   current_watch->reached.find(hash_of_step(job, known->last)) == nullptr;
 }
 
 bool
-step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, bool *is_last)
+step_watch_is_on()
+{
+	return current_watch != nullptr;
+}
+
+const char *
+step_watch_limited_step(const JobRef &job)
+{
+	return current_watch != nullptr && current_watch->counted.job == job ? current_watch->counted.step : nullptr;
+}
+
+void
+step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, bool is_last)
 {
 	StepWatch *watch = current_watch;
 
@@ -347,25 +390,25 @@ step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, 
 						errmsg("the option \"time_limit\" works only in a SQL handler"),
 						errhint("A worker must stop its own steps.")));
 	if (watch == nullptr || (limits.max_attempts == 0 && limits.time == 0))
-		return watch != nullptr;
+		return;
+	watch->limited = {job, MemoryContextStrdup(watch->context, step), limits, is_last, watch->limit_time(limits.time)};
+	if (limits.max_attempts != 0)
+		watch->counted = watch->limited;
+}
 
-	const StepWatch::Replay *replay = watch->replays.find(job.id);
-	/* not by the row, since the earlier steps of this call have reset that, and are rolled back with each attempt */
-	const int32 attempt = replay != nullptr && replay->step_limit == limits.max_attempts ? replay->step_attempt : 1;
-
-	*is_last = limits.max_attempts != 0 && attempt >= limits.max_attempts;
-	watch->limited = {job, MemoryContextStrdup(watch->context, step), limits, *is_last, watch->limit_time(limits.time)};
-	return true;
+bool
+step_watch_compensates(const pg_uuid_t *id, bool asks)
+{
+	if (current_watch == nullptr || (!asks && current_watch->jobs.table == nullptr))
+		return asks;
+	return job_of(current_watch, uuid_from_datum(UUIDPGetDatum(id)))->compensates |= asks;
 }
 
 void
-step_watch_note_compensates()
+step_watch_ignore_cancellations()
 {
-	if (current_watch == nullptr)
-		return;
-	/* whoever cancels the job cannot see that yet, and would have the call stopped */
-	current_watch->ignore_cancellations();
-	current_watch->compensates = true;
+	if (current_watch != nullptr)
+		current_watch->ignore_cancellations();
 }
 
 int32
@@ -382,8 +425,39 @@ step_watch_note_failure(const JobRef &job, const char *step)
 }
 
 void
-step_watch_go_on(const JobRef &job, const char *step)
+step_watch_note_seen(const JobStep &step)
 {
+	StepWatch *watch = current_watch;
+
+	if (watch == nullptr || GetCurrentTransactionNestLevel() <= watch->nest_level)
+		return;
+
+	StepWatch::Job *job = job_of(watch, step.job.id);
+	MemoryContext caller = MemoryContextSwitchTo(watch->context);
+	/* after a look, which restores nothing, it must not hide those that are undone */
+	const bool hides = first_undone(job) != job->seen.end();
+	JobStep copy = step;
+
+	copy.name = pstrdup(step.name);
+	copy.outcome = pstrdup(step.outcome);
+	copy.failure = step.failure != nullptr ? pstrdup(step.failure) : nullptr;
+	copy.result = step.kind == StepKind::marker && step.result != 0 ? datumCopy(step.result, false, -1) : 0;
+	job->seen.append({copy, hides ? InvalidTransactionId : GetCurrentTransactionId()});
+	MemoryContextSwitchTo(caller);
+}
+
+void
+step_watch_restore(RunningJob *running)
+{
+	if (StepWatch::Job *job = current_watch != nullptr ? current_watch->jobs.find(running->job.id) : nullptr)
+		restore(job, running);
+}
+
+void
+step_watch_go_on(RunningJob *running)
+{
+	const JobRef job = running->job;
+	const char *step = running->step;
 	StepWatch *watch = current_watch;
 	const ErrorData *last_error = nullptr;
 	int kept = 0;
@@ -391,6 +465,7 @@ step_watch_go_on(const JobRef &job, const char *step)
 	if (watch == nullptr)
 		return;
 	raise_if_decided(watch);
+	step_watch_restore(running);
 	step_watch_reach(job, step);
 	for (StepWatch::Write write : watch->writes)
 	{
@@ -402,10 +477,14 @@ step_watch_go_on(const JobRef &job, const char *step)
 			if (std::exchange(last_error, write.error) == write.error || write.error == nullptr)
 				continue;
 			write.name = next_failure_of(watch, job, write.name.base);
+			write.next = MemoryContextStrdup(watch->context, step);
 			append_for_call(watch, &watch->failures, {job, write.name.base});
 		}
 		if (is_undone)
-			insert_failure(&write, step);
+		{
+			insert_failure(&write);
+			running_job_note_steps(running);
+		}
 		watch->writes.items[kept++] = write;
 	}
 	watch->writes.count = kept;
@@ -434,7 +513,9 @@ step_watch_replay(const JobRef &job, const char *step)
 	const char *failed = MemoryContextStrdup(watch->context, step);
 
 	append_for_call(watch, &watch->failures, {job, failed, message});
-	owe_way_after(watch, job, saved, failed);
+	/* only the next step, since a function does not say which later ones are inside others */
+	if (saved.next != nullptr && *saved.next != '\0' && watch->reached.table != nullptr)
+		append_for_call(watch, &job_of(watch, job.id)->owed, {MemoryContextStrdup(watch->context, saved.next), failed});
 	ereport(ERROR, (errcode(MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4])), errmsg("%s", message),
 					detail != nullptr ? errdetail("%s", detail) : 0, hint != nullptr ? errhint("%s", hint) : 0,
 					add_saved_names(failure)));
@@ -444,13 +525,12 @@ void
 step_watch_note_saved(const JobRef &job, const char *step)
 {
 	if (StepWatch *watch = current_watch; watch != nullptr && GetCurrentTransactionNestLevel() > watch->nest_level)
-		append_for_call(
-			watch, &watch->writes,
-			{job,
-			 {MemoryContextStrdup(watch->context, step)},
-			 GetCurrentTransactionId(),
-			 nullptr,
-			 is_limited(watch, job, step) && !watch->limited.is_last ? watch->limited.limits.max_attempts : 0});
+		append_for_call(watch, &watch->writes,
+						{job,
+						 {MemoryContextStrdup(watch->context, step)},
+						 GetCurrentTransactionId(),
+						 nullptr,
+						 watch->counted.is(job, step) && !watch->counted.is_last});
 }
 
 void
