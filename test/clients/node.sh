@@ -84,6 +84,7 @@ run_tests() {
 	local all
 	mapfile -t all < <(names test/*.test.js | sed 's/\.test$//')
 	if command -v micromamba >/dev/null; then
+		mkdir ../node_modules && ln -s "$TOP/build/npm/node_modules/axios" ../node_modules
 		run_pinned newest "${all[@]}"
 	else
 		say "ok node, newest # SKIP not available: micromamba"

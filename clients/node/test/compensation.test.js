@@ -99,9 +99,11 @@ test('a replay meets a cancellation at the same try of a step', () => {
   return simulate(async (job) => {
     const ship = () => job.cancellable(() => job.step('ship', () => cancel().then(() => fail())));
     await ship().catch(ship).catch((error) => seen.push(error.name));
-    await job.sleep('nap', 0);
+    if (seen.length === 1) job.postpone(0);
   }, async ({ run, client, queue, id }) => {
     cancel = () => client.cancelJob(queue, id);
+    await run();
+    assert.deepEqual((await client.listSteps(queue, id)).map(({ state }) => state).sort(), ['cancelled', 'failed']);
     assert.deepEqual([(await run()).outcome, seen], ['cancelled', ['Cancelled', 'Cancelled']]);
   });
 });
@@ -124,6 +126,20 @@ test('no branch of a cancelled block goes on beside the refund, but each finishe
     assert.deepEqual(ran.sort(), ['apologize', 'log', 'refund', 'release a', 'release b']);
   });
 });
+
+test('a cleanup can wait again for the signal whose wait was cancelled', () => simulate(
+  (job) => job.cancellable(() => job.waitForSignal('go'))
+    .catch((error) => (error instanceof Cancelled ? job.waitForSignal('go') : fail(error))),
+  async ({ run }) => assert.equal((await run({ cancelAt: 'go' })).outcome, 'waiting')));
+
+test('a wait whose signal came early asks for cleanup', () => simulate(async (job) => {
+  await job.cancellable(() => job.waitForSignal('go'));
+  await job.step('charge', ignore);
+  return job.cancellable(() => job.step('ship', assert.fail)).catch(() => job.sleep('cleanup', '1 day'));
+}, async ({ run, signal }) => {
+  await signal('go');
+  assert.equal((await run({ cancelAt: 'charge' })).outcome, 'waiting');
+}));
 
 test('a failed refund is retried, and so is a Cancelled that no step has thrown', async () => {
   await simulate((job) => job.cancellable(() => job.step('charge', ignore).then(() => job.step('ship', ignore)))

@@ -104,7 +104,7 @@ test('runJobs runs consumers on committed events, and on those of the transactio
   const [jobs, log] = [unique(), await logQueue()];
   await queen.push(log, 1);
   await withRollback(pool, async (tx) => {
-    const worker = new Worker()
+    const worker = new Worker({ logger: { warn() {} } })
       .consume(log, ({ message }) => assert.notEqual(message, 3))
       .consumeBatch(log, (events) => assert.ok(events.every(({ message }) => message !== 3)),
         { group: 'many', maxPartitions: 2 })

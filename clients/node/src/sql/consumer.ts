@@ -25,7 +25,8 @@ export interface Wait {
   name: string;
   timeout?: string;
   options?: {
-    wait?: false; sleep?: true; cancellable?: true; after?: string; round?: number; failure?: number; also?: object[];
+    wait?: boolean; sleep?: true; cancellable?: true; after?: string; round?: number; failure?: number;
+    also?: object[];
   };
 }
 
@@ -110,7 +111,7 @@ export class ConsumerCalls extends Calls {
 
   async saveStep(
     receipt: Receipt, name: string, result: string | undefined,
-    options: { aside?: true; failure?: number; next?: Position },
+    options: { aside?: true; reset_attempts?: true; failure?: number; next?: Position },
   ): Promise<boolean> {
     return await this.value(sql`SELECT queen.save_step(${receipt.id}::uuid, ${leaseOf(receipt)}, ${name},
       ${result}::jsonb, ${optionsJson(options)}::jsonb)::text AS value${this.guard}`) === 'true';

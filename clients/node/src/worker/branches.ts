@@ -12,6 +12,8 @@ export interface Call {
   rank: number;
   isWait?: boolean;
   isCancellable?: true;
+  /** It is a step with `maxAttempts` that has begun. */
+  hasOwnAttempts?: true;
   /** It comes from the work of a step. */
   isNested?: boolean;
   /** It is nested, or has run beside another call, so a replay need not come to it. */

@@ -4,7 +4,7 @@ import { unseal } from '../codec';
 import { SECOND } from '../duration';
 import { codeOf, QueenError } from '../errors';
 import type { JobEnd } from '../flow-types';
-import { ConsumerCalls, type LoadedSteps, type Step } from '../sql/consumer';
+import { ConsumerCalls, type LoadedSteps, type Step, type Wait } from '../sql/consumer';
 import type { Execute } from '../sql/database';
 import type { Call } from './branches';
 import { breaksConnection } from './connection';
@@ -48,11 +48,13 @@ export class Journal {
     if (this.lease.taken.has_steps && (await this.load()).lost) this.lose();
     const step = this.steps.get(key);
     call.rank = step && isWritten(step) ? step.rank : Infinity;
-    if (step?.large) return { ...await this.look(name, expected, place), then: step.then };
-    return this.checked(name, step ?? { outcome: 'absent' }, expected);
+    if (!step?.large) return this.checked(name, step ?? { outcome: 'absent' }, expected);
+    // Only a call that may wait asks for cleanup. This one returns at once, since the signal is there.
+    const own = step.outcome === 'signalled' && call.isCancellable && { cancellable: call.isCancellable, wait: true };
+    return { ...await this.look(name, expected, { ...place, ...own }), then: step.then };
   }
 
-  async look(name: string, expected: Outcomes, options?: Place & { after?: string; cancellable?: true }) {
+  async look(name: string, expected: Outcomes, options?: Wait['options']) {
     const receipt = this.lease.commits.receiptFor(name);
     const step = await this.calls.awaitStep(receipt, { name, options: { wait: false, ...options } });
     if (step.outcome === 'lost') this.lose();

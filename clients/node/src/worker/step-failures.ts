@@ -10,6 +10,11 @@ import { isWritten, type Journal } from './journal';
 import { fromSaved, toSaved, type SavedError } from './saved-errors';
 import type { Way } from './way';
 
+interface Next {
+  call: Call;
+  position: Position;
+}
+
 /** Is it sure that the code which has got the failure makes the next call, and that each replay comes to both? */
 const leadsTo = (failed: Call, next: Call) => (
   !failed.isNested && !next.isNested && (!failed.isAside || next.follows === failed));
@@ -52,11 +57,12 @@ export class StepFailures {
     return (this.counts.get(name) ?? 0) + 1;
   }
 
-  /** The server has saved a cancellation as that failure. Earlier tries stay, so that a replay meets it at this one. */
-  noteCancelled(name: string): void {
+  /** The server has saved a cancellation as that failure. A replay needs the earlier tries to meet it at this one. */
+  noteCancelled(call: Call, name: string): Promise<void> {
     const failure = this.next(name);
     this.counts.set(name, failure);
     this.lease.commits.note({ step: name, failure });
+    return this.saveAll({ call, position: { step: name, round: 1 } });
   }
 
   note(call: Call, name: string, error: unknown): void {
@@ -67,18 +73,22 @@ export class StepFailures {
   }
 
   /** No branch goes on until the failures so far are saved. */
-  save(next?: { call: Call; position: Position }): Promise<void> {
+  save(next?: Next): Promise<void> {
+    return this.isPending(next?.position.step) ? this.saveAll(next) : this.saving;
+  }
+
+  private saveAll(next?: Next): Promise<void> {
     const { source: { codec }, commits } = this.lease;
-    if (!this.isPending(next?.position.step)) return this.saving;
     const failures = this.unsaved.splice(0);
     return this.saving = this.saving.then(async () => {
       for (const { call, name, failure, error, json } of failures) {
         const stored = codec ? (await seal(codec, { json })).json : json;
         // The server keeps no way for a failure that is aside.
         const way = next && leadsTo(call, next.call) ? { next: next.position } : { aside: call.isAside };
+        const options = { failure, reset_attempts: call.hasOwnAttempts, ...way };
         // If the job is lost, the next step finds that out.
         await commits.saving({ step: name, failure },
-          (receipt) => this.journal.calls.saveStep(receipt, name, stored, { failure, ...way }));
+          (receipt) => this.journal.calls.saveStep(receipt, name, stored, options));
         this.saved.set(error, name);
       }
     });

@@ -207,9 +207,11 @@ export class Steps {
       let step = await this.journal.recall(call, name, SIGNAL, place);
       if (!isWritten(step)) {
         await this.approach(call, name, nth);
-        step = await this.journal.look(name, SIGNAL, own);
+        step = await this.journal.look(name, SIGNAL, place);
         // Only the next run learns in which order it and the waits beside it have ended.
         if (isWritten(step) && this.branches.hasRival(call)) throw this.unwind('requeue');
+        // This asks for cleanup, and returns at once.
+        if (isWritten(step) && call.isCancellable) await this.journal.look(name, SIGNAL, { ...own, wait: true });
       }
       if (!hasEnded(name, step)) {
         this.checkWait(name);
@@ -342,8 +344,9 @@ export class Steps {
         if (this.lease.abort.reason) throw this.lease.abort.reason;
         const json = state.json = value === undefined ? undefined : resultJson(name, value);
         const stored = codec && json !== undefined ? (await seal(codec, { json })).json : json;
-        const isSaved = await commits.saving(
-          { step: name }, (receipt) => calls.saveStep(receipt, name, stored, { aside: call.isAside }));
+        const options = { aside: call.isAside, reset_attempts: call.hasOwnAttempts };
+        const isSaved = await commits.saving({ step: name },
+          (receipt) => calls.saveStep(receipt, name, stored, options));
         state.mayBeSaved = true;
         if (!isSaved) throw NOT_SAVED;
         state.isSaving = false;
@@ -354,7 +357,7 @@ export class Steps {
       const found = state.mayBeSaved ? await journal.look(name, ['saved']) : undefined;
       if (found && isWritten(found)) {
         commits.note({ step: name });
-        this.noteProgress();
+        this.noteProgress(call);
         return unseal(codec, found.result);
       }
       if (error === NOT_SAVED) this.lose();
@@ -366,7 +369,7 @@ export class Steps {
       call.onAnswer = () => { this.noteFailure(call, name, error); };
       throw error;
     }
-    this.noteProgress();
+    this.noteProgress(call);
     return state.json === undefined ? undefined : parse(state.json);
   }
 
@@ -389,11 +392,13 @@ export class Steps {
       { cancellable: call.isCancellable, max_attempts: maxAttempts, failure: this.failures.next(name) });
     if (answer === 'lost') this.lose();
     if (answer === 'cancelled') {
-      this.failures.noteCancelled(name);
+      await this.failures.noteCancelled(call, name);
       this.noteRestart();
       throw new Cancelled(name);
     }
-    if (maxAttempts !== undefined) [this.hasOwnAttempts, this.lease.taken.is_last] = [true, answer === 'last_attempt'];
+    if (maxAttempts === undefined) return true;
+    this.hasOwnAttempts = call.hasOwnAttempts = true;
+    this.lease.taken.is_last = answer === 'last_attempt';
     return answer !== 'last_attempt';
   }
 
@@ -409,8 +414,9 @@ export class Steps {
     this.lease.taken.is_last = this.isOnlyAttempt;
   }
 
-  private noteProgress(): void {
-    this.noteRestart();
+  private noteProgress(call: Call): void {
+    // A step that is aside leaves another step's own attempts alone.
+    if (!this.hasOwnAttempts || !call.isAside || call.hasOwnAttempts) this.noteRestart();
     // The waits have not outlasted this step, whose branch can go on in the next run.
     if (this.isCutShort) this.exit = 'requeue';
   }
@@ -501,8 +507,8 @@ export class Steps {
       try {
         return await work(call, nth);
       } catch (error) {
-        // The handler may try it again.
-        uses.set(name, nth - 1);
+        // The handler may try it again. But a cancelled wait for a signal has ended its round.
+        if (kind !== 'signal' || !(error instanceof Cancelled)) uses.set(name, nth - 1);
         throw error;
       }
     }, kind);
