@@ -296,7 +296,7 @@ for (const [name, [options, request]] of Object.entries(clients)) {
       response.end(JSON.stringify({ code: 'declined', page: 'x'.repeat(100_000) }));
     });
     await once(server.listen(0, '127.0.0.1'), 'listening');
-    t.after(() => server.close().closeAllConnections());
+    t.after(() => { server.close(); server.closeAllConnections(); });
     const { error: { response }, json } = await replayed(() => request(`http://127.0.0.1:${server.address().port}`));
     assert.deepEqual([response.status, response.headers.get('Retry-After'), response.data],
       [402, '7', name === 'axios' ? { code: 'declined' } : undefined]);
