@@ -44,7 +44,7 @@ CREATE PROCEDURE queen.run_handlers(queue text DEFAULT queen.optional(NULL::text
 	INOUT handled bigint DEFAULT NULL, INOUT failed bigint DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_run_handlers';
 COMMENT ON PROCEDURE queen.run_handlers(text, text, jsonb, bigint, bigint) IS
-'Runs the login role''s handlers, or those of one queue or group, in this session, until no message is ready or the option max_time has passed. Returns the numbers of handled messages and failed attempts. It also waits for the handlers'' background processes, unless they need its locks, but does not count their messages. Outside a transaction block, it commits after each call. Inside one, it runs as a test: it ignores rate limits, and also handles what the transaction has pushed. A queue without a runnable handler raises 42704.';
+'Runs the login role''s handlers, or those of one queue or group, in this session, until no message is ready or the option max_time has passed. Returns the numbers of handled messages and failed attempts. It also waits for the handlers'' background processes, unless they need its locks, but does not count their messages. Outside a transaction block, it commits after each call. With the option "test", it ignores rate limits, and also handles what the transaction has pushed. A queue without a runnable handler raises 42704.';
 
 CREATE FUNCTION queen_internal.stat_handlers(options jsonb DEFAULT NULL, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT handler text,
 	OUT role_name text, OUT state text, OUT wait_reason text, OUT pids integer[], OUT running_since timestamptz, OUT workers integer,

@@ -161,10 +161,12 @@ warn_of_pending_pushes(const LocalArray<HandlerRun> &runs)
 		if (std::any_of(partitions, partitions + count, [&](const BufferedPartition *partition) {
 				return strcmp(name_to_cstring(partition->queue->name), run.row.queue) == 0;
 			}))
-			ereport(WARNING,
-					(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
-					 errmsg("what this transaction has pushed to queue \"%s\" was not handled", run.row.queue),
-					 errhint("A push reaches its log at the commit. Commit first, or test in a transaction block.")));
+			ereport(
+				WARNING,
+				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
+				 errmsg("what this transaction has pushed to queue \"%s\" was not handled", run.row.queue),
+				 errhint(
+					 "A push reaches its log at the commit. Commit first, or pass options => '{\"test\": true}'.")));
 }
 
 void
@@ -192,20 +194,20 @@ QUEEN_FUNCTION(queen_run_handlers)
 Datum
 queen_run_handlers(PG_FUNCTION_ARGS)
 {
-	constexpr JsonField option_fields[] = {{"max_time", INTERVALOID}};
+	constexpr JsonField option_fields[] = {{"max_time", INTERVALOID}, {"test", BOOLOID}};
 	const auto *call = (const CallContext *) fcinfo->context;
 	const bool commits = call != nullptr && IsA(call, CallContext) && !call->atomic && !IsSubTransaction() &&
 						 (MyXactFlags & XACT_FLAGS_PIPELINING) == 0;
-	/* pgTAP runs each test function in a subtransaction */
-	const bool is_test = IsTransactionBlock() || IsSubTransaction();
 	TupleDesc type = result_row_type(fcinfo);
-	NullableDatum max_time;
+	NullableDatum options[std::size(option_fields)];
 
 	guard_take("queen.run_handlers()");
 	if (is_running || my_handler_slot != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED), errmsg("a handler cannot call queen.run_handlers()")));
-	json_object_read(json_field_jsonb(fcinfo->args[2]), "options", option_fields, &max_time, "option");
+	json_object_read(json_field_jsonb(fcinfo->args[2]), "options", option_fields, options, "option");
 
+	const auto [max_time, test] = options;
+	const bool is_test = json_option_flag(test);
 	const core::Micros deadline =
 		max_time.isnull
 			? core::never

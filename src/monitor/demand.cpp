@@ -165,6 +165,22 @@ allowed_by_keys(Admission *admission, const QueueState *queue, TimestampTz now, 
 	return std::clamp(census.allowed, (int64) census.is_sample, census.wanted);
 }
 
+/* At most so many ready jobs have been delivered before. A side line that may have any counts as one. */
+int64
+jobs_past_rates(const QueueState *queue)
+{
+	int64 jobs = 0;
+
+	for (int16 priority = priority_high; priority >= priority_low; priority--)
+		if (const Gauges &gauges = queue->gauges[priority - priority_low]; gauges.ready > 0)
+		{
+			const MarkKey side_line = {own_install_id(), queue->log_id, priority, MarkedIndex::side_line};
+
+			jobs += Max(gauges.lapsed, (int64) (marked_scan_peek(&side_line) != core::mark_nothing));
+		}
+	return jobs;
+}
+
 void
 apply_limits(const QueueState *queue, int64 group_id, Demand *demand, TimestampTz now, int64 work)
 {
@@ -182,11 +198,15 @@ apply_limits(const QueueState *queue, int64 group_id, Demand *demand, TimestampT
 	/* the leases are taken from the collection, or one that has ended since would count twice */
 	rate.in_flight = 0;
 	demand->startable = Min(demand->startable, limit_room(&admission, ledger::no_key, rate));
-	if (limits.total.in_flight > 0)
-		demand->startable = Min(demand->startable, Max(limits.total.in_flight - demand->running, 0));
+
+	const int64 places = limits.total.in_flight > 0 ? Max(limits.total.in_flight - demand->running, 0) : ready;
+
+	demand->startable = Min(demand->startable, places);
 	if (group_id == 0 && demand->startable > 0 &&
 		(limits.per_key.in_flight > 0 || limits.per_key.rate > 0 || limits.overrides.any))
 		demand->startable = allowed_by_keys(&admission, queue, now, work);
+	if (group_id == 0 && row.options.rate_counts == RateCounts::jobs && limits.count_rates())
+		demand->startable = Max(demand->startable, Min(jobs_past_rates(queue), places));
 	/* time alone ends a rate's refusal, and without workers nothing else would wake the database */
 	if (demand->startable == 0 && ready > 0 && limits.count_rates())
 		agenda_foresee(Chore::statistics);

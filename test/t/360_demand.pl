@@ -70,6 +70,10 @@ fill('many_keys', '{"max_in_flight_per_key": 1}', q{'k' || n % 4000}, 12000);
 cmp_ok(abs(demand(q{'many_keys'}) - 4000), '<', 400, 'many keys are estimated');
 
 # The only key that has room is the one that a sample reaches last.
+fill('once', '{"rate_limit": 2, "rate_interval": "1 h", "rate_counts": "jobs"}');
+ask(q{SELECT count(queen.postpone(message_id, receipt, '0')) FROM queen.dequeue('once', 2)});
+is(demand(q{'once'}), 2, 'a rate that counts jobs holds back none that it has counted');
+
 fill('spent_keys', '{"rate_limit_per_key": 1, "rate_interval_per_key": "1 day"}', q{'k' || n % 3000}, 6000);
 ask(q{SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('spent_keys', 1000)}) for 1 .. 3;
 ask(q{SELECT queen.configure_key('spent_keys', headers ->> 'queen_key', '{"rate_limit_per_key": 2}')

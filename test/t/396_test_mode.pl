@@ -1,4 +1,4 @@
-# Applications' tests: the option "test" of queen.worker_take, and queen.run_handlers in a transaction block.
+# Applications' tests: the option "test" of queen.worker_take and queen.run_handlers.
 # tier: quick
 use strict;
 use warnings;
@@ -125,10 +125,8 @@ sql(q{SELECT queen.declare_handler('events', 'note(jsonb)', 'g'), queen.create_q
 	CREATE FUNCTION announce(job jsonb) RETURNS void LANGUAGE sql AS $$ SELECT FROM queen.push('events', job) $$;
 	SELECT queen.declare_handler('jobs', 'announce(jsonb)')});
 my $chain = "SELECT FROM queen.enqueue_batch('jobs', '[1, 2]'); CALL queen.run_handlers(); SELECT string_agg(message::text, ',' ORDER BY n) FROM seen";
-is(rolled_back($chain), '4|0 1,2', 'in a transaction block, handlers ignore rates and get the pushes') for 1 .. 2;
-is(sql($chain), '2|0 1', 'outside, rates apply');
-sql(q{CREATE FUNCTION tick() RETURNS void LANGUAGE plpgsql AS $$ DECLARE n bigint; BEGIN PERFORM queen.push('events', '3'); CALL queen.run_handlers('events', handled => n, failed => n); END $$});
-like(($node->psql('postgres', 'SET client_min_messages = warning; SELECT tick()'))[2], qr/pushed to queue "events" was not handled/, 'a call by a function is no test');
+is(rolled_back($chain =~ s/run_handlers\(/run_handlers(options => '{"test": true}'/r), '4|0 1,2', 'in a test, handlers ignore rates and get the pushes') for 1 .. 2;
+is(sql("BEGIN; $chain; COMMIT"), '1|0', 'a transaction block alone is no test');
 
 is(sql('SELECT count(*) FROM queen.verify()'), 0, 'the tables are sound');
 check_log($node);
