@@ -92,6 +92,65 @@ class QueenHelpersTest < ActiveSupport::TestCase
     assert_equal ["awake", '[null,{"by":"ada"}]'], Note.order(:id).pluck(:text)
   end
 
+  test "rates are neither checked nor counted" do
+    Queen::Database.query("SELECT FROM queen.declare_queue('default', 'work'), queen.configure('default', $1)",
+                          { rate_limit: 1, rate_interval: "1 day" }.to_json)
+    3.times { NoteJob.perform_later("x") }
+    assert_equal 3, perform_queen_jobs
+  end
+
+  test "consumers get the events of the test's transaction, and their jobs run" do
+    ScriptConsumer.script = ->(message) { NoteJob.perform_later("#{message} in #{queen.partition}") }
+    ScriptJob.script = -> { %w[placed paid].each { Queen.push("orders", _1, partition: "ada") } }
+    ScriptJob.perform_later
+    assert_equal [5, ["placed in ada", "paid in ada"]], [perform_queen_jobs, Note.order(:id).pluck(:text)]
+    assert_equal 0, perform_queen_jobs
+    ScriptConsumer.script = ->(_) { raise IOError }
+    Queen.push("orders", "lost")
+    assert_raises(IOError) { perform_queen_jobs(queue: "orders") }
+  end
+
+  test "so do consumers of batches, and those that complete in their transaction" do
+    ScriptConsumer.script = ->(messages) { Note.create!(text: messages.map(&:body).join) }
+    ScriptConsumer.consumes "orders", group: "billing", batch_size: 2
+    ScriptConsumer.queen_exactly_once
+    %w[a b c].each { Queen.push("orders", _1) }
+    assert_equal [2, %w[ab c]], [perform_queen_jobs, Note.order(:id).pluck(:text)]
+  ensure
+    ScriptConsumer.consumes "orders", group: "billing"
+    ScriptConsumer.queen_transaction = nil
+  end
+
+  test "time_out ends one wait, also for children or of a job that waits already, or fails a step" do
+    seen = []
+    ScriptJob.script = lambda do
+      states = queen.children(:parts, NoteJob.new("part")).map(&:state)
+      queen.wait_for(:go, timeout: 1.day) || queen.wait_for(:go, timeout: 1.day)
+      queen.step(:ship, time_limit: 30) { seen << :shipped }
+    rescue Queen::StepTimeout => e
+      seen << states << e.message
+    end
+    ScriptJob.perform_later
+    %i[parts go].each { perform_queen_jobs(time_out: _1) }
+    Queen.signal_job("default", assert_queen_enqueued(ScriptJob, state: "waiting").first.id, :go)
+    perform_queen_jobs(time_out: :ship)
+    assert_equal [["unfinished"], 'step "ship" ran for more than 30 s'], seen
+  end
+
+  test "cancel_at reaches a job that waits already" do
+    ScriptJob.script = -> { suppress(Queen::Cancelled) { queen.cancellable { queen.wait_for(:go) } } || Note.create! }
+    ScriptJob.perform_later
+    assert_equal [1, 1, 1], [perform_queen_jobs, perform_queen_jobs(cancel_at: :go), Note.count]
+  end
+
+  test "a name that no job comes to is an error, and a queue that does not exist a warning" do
+    %i[cancel_at time_out].each do |option|
+      NoteJob.perform_later("x")
+      assert_match '"aproval"', assert_raises(Queen::Error) { perform_queen_jobs(option => :aproval) }.message
+    end
+    assert_output("", /nothing to run.*"mial"/) { perform_queen_jobs(queue: :mial) }
+  end
+
   test "a refutation does not hold merely because of how it is written" do
     options = { queue: :later, key: 7, priority: -1 }
     NoteJob.set(**options).perform_later("x")

@@ -1,54 +1,6 @@
 # frozen_string_literal: true
 
-require "test_helper"
-
-# What the tests of steps share. They run jobs with Queen::TestHelper.
-module StepTesting
-  extend ActiveSupport::Concern
-  include Queen::TestHelper
-
-  class StubbornJob < ScriptJob
-    retry_on StandardError, attempts: 2, wait: 1.hour
-  end
-
-  class WholeJob < StubbornJob
-    queen_exactly_once
-  end
-
-  class OutOfStock < StandardError
-    attr_reader :colour, :source
-
-    def initialize(colour:)
-      @colour = colour
-      @source = Object.new
-      super("no #{colour} ones")
-    end
-  end
-
-  private
-
-  def enqueue(job_class = ScriptJob, **options, &block)
-    ScriptJob.script = block
-    @id = job_class.set(**options).perform_later.provider_job_id
-  end
-
-  # Runs the jobs for some rounds, and skips the pauses, sleeps and timeouts between them. Returns their errors.
-  def replay(rounds = 1)
-    Array.new(rounds) do
-      perform_queen_jobs(scheduled: true) && nil
-    rescue StandardError => e
-      e
-    end.compact
-  end
-
-  def save_step(name, result)
-    sql("SELECT queen.save_step(message_id, receipt, ?, ?), queen.postpone(message_id, receipt, '0')::text " \
-        "FROM queen.dequeue('default')", name, result.to_json)
-  end
-
-  def state = Queen.get_job("default", @id)&.fetch("state")
-  def signal(...) = Queen.signal_job("default", @id, ...)
-end
+require "step_testing"
 
 class StepTest < QueenTest
   include StepTesting

@@ -18,9 +18,13 @@ module Queen
     attr_accessor :checkpoint # :nodoc:
     # The JSON with which the job is completed, and whether it has asked to keep that.
     attr_accessor :result, :keep_result # :nodoc:
+    # The time limits of the steps under way.
+    attr_reader :step_limits # :nodoc:
+    # What a test has planned for the job.
+    attr_accessor :mishaps # :nodoc:
     attr_writer :steps, :executions # :nodoc:
 
-    delegate :step, :sleep_for, :sleep_until, :wait_for, :children, :needs, to: :steps
+    delegate :step, :sleep_for, :sleep_until, :wait_for, :children, :needs, :cancellable, :had_passed?, to: :steps
 
     class << self
       # The delivery that this thread works on, or nil.
@@ -59,6 +63,7 @@ module Queen
         row.values_at("queue", "message_id", "idempotency_key", "consumer_group", "partition")
       @offset = row["msg_offset"]&.to_i
       @successors = []
+      @step_limits = []
     end
 
     # Active Job counts its own retries, as executions.
@@ -202,7 +207,10 @@ module Queen
 
     private
 
-    def last_attempt? = (@lease&.last_attempt? && !@steps&.reset?) || false
+    def last_attempt?
+      own = @steps&.last_attempt
+      own.nil? ? (@lease&.last_attempt? && !@steps&.reset?) || false : own
+    end
 
     def complete
       @steps&.finish

@@ -18,6 +18,12 @@ module Queen
   # The message is no longer this worker's, so the transaction that tried to complete it must roll back.
   class Lost < Error; end
 
+  # Raised by a step or wait inside queen.cancellable. The job may clean up, and then ends as cancelled.
+  class Cancelled < StandardError; end
+
+  # The work of a step was stopped at its time_limit.
+  class StepTimeout < Error; end
+
   # Raised by a job or consumer to say how its delivery ends. retry_on and discard_on never handle it.
   class Verdict < StandardError; end
 

@@ -44,6 +44,10 @@ module Queen
       Codec.generate(@entries.freeze.values.map { { queue: _1.new_job.queue, **_1.new_job.fields, **_1.links } })
     end
 
+    def add_all(jobs) # :nodoc:
+      (jobs.is_a?(Enumerable) ? jobs : Array.wrap(jobs)).each { |job| add(job) }
+    end
+
     def inserted(rows) # :nodoc:
       @entries.keys.zip(rows) do |job, row|
         job.provider_job_id = row.fetch("message_id")

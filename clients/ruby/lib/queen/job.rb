@@ -12,7 +12,7 @@ module Queen
 
     included do
       class_attribute :queen_defaults, instance_accessor: false, default: {}.freeze
-      before_perform { queen_prepare if @queen }
+      around_perform { |_, perform| @queen ? queen_perform(&perform) : perform.call }
     end
 
     # What a job class can declare, and its signals.
@@ -121,6 +121,14 @@ module Queen
 
     def queen_with_steps(delivery)
       delivery.tap { delivery.steps = Steps.new(delivery, self) }
+    end
+
+    # A cancellation ends here, before Active Job's log, its handlers and error trackers take it for a failure.
+    def queen_perform
+      queen_prepare
+      yield
+    rescue Cancelled
+      raise unless @queen.steps.cancelled?
     end
 
     def queen_prepare

@@ -10,14 +10,14 @@ module Queen
       # Rails serializes a job here to resume it, while its callbacks' context, such as a tenant, is still set.
       def continue
         super
-      rescue Verdict, TimeLimitExceeded
+      rescue Verdict, TimeLimitExceeded, StepAttempts::Failed
         @queen_state = queen_state if @queen && continuation.advanced?
         raise
       end
 
       def resume_job(reason)
         error = reason.is_a?(Hash) ? reason[:exception] : reason
-        raise error if error.is_a?(Verdict) || error.is_a?(Lost)
+        raise error if [Verdict, Lost, Cancelled].any? { error.is_a?(_1) }
 
         @queen_paused = error.is_a?(ActiveJob::Continuation::Interrupt)
         @queen_rescued = error unless @queen_paused
@@ -31,17 +31,24 @@ module Queen
     end
 
     def perform_now
-      super
+      super.tap { @queen&.steps&.check_end }
     rescue Exception => e # rubocop:disable Lint/RescueException
-      verdict = @queen&.steps&.verdict(e) unless e.is_a?(Interrupt)
-      queen_failed(verdict || e) if @queen
-      raise verdict || e
+      raise unless @queen
+
+      error = @queen.steps.verdict(e) || e
+      queen_failed(error)
+      # A step's error is itself the cause of what has unwound the run.
+      raise error, cause: error.equal?(@queen.steps.failed_with) ? error.cause : e unless error.equal?(e)
+
+      raise
     end
 
     # Active Job does not tell the adapter why it retries.
     def retry_job(options = {})
       @queen_last_error = options[:error] || @queen_rescued
       @queen&.steps&.verdict(@queen_last_error)&.then { raise _1 }
+      raise queen_error if queen_error && queen_attempts_spent?
+
       super
     end
 
@@ -51,7 +58,7 @@ module Queen
       return if exception.is_a?(Verdict) || exception.is_a?(Interrupt)
       return if @queen&.steps&.to_handle(exception)&.none? { handler_for_rescue(_1) }
 
-      self.exception_executions = {} if queen_progress?
+      queen_recount
       super.tap { |handled| @queen&.rescued = exception if handled }
     ensure
       @queen_rescued = nil
@@ -91,6 +98,14 @@ module Queen
       Database.failure_behind(error) || Database.chain(error).find { _1.instance_of?(NameError) } || error
     end
 
+    def queen_attempts_spent? = @queen&.steps&.last_attempt
+
+    # After a step's last attempt, retry_on gives up as it does after its own, and calls its block.
+    def queen_recount
+      self.exception_executions = {} if queen_progress?
+      self.exception_executions = Hash.new(StepAttempts::MOST * 1000) if queen_attempts_spent?
+    end
+
     def queen_steps_before = @queen_data.dig("queen", "steps").to_i
 
     # Whether a step was saved since Active Job's last retry, so that retry_on counts anew.
@@ -105,7 +120,7 @@ module Queen
 
     def queen_failed(error)
       return queen_discard(error) if @queen.fatal?(error)
-      return unless error.is_a?(Verdict) || error.is_a?(TimeLimitExceeded)
+      return unless error.is_a?(Verdict) || error.is_a?(TimeLimitExceeded) || @queen.steps.failed_with
       return unless queen_continuation? && continuation.advanced?
 
       queen_keep_progress(nil, @queen_state || serialize.slice("continuation", "attributes"))

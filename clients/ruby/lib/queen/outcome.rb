@@ -32,7 +32,8 @@ module Queen
           new(:postpone, delivery, error, delay: bounded(error.delay) || 0, error: text_of(error), **kept)
         when Retry then new(:retry, delivery, error, delay: bounded(error.delay), **kept)
         when DecodeError then of_unreadable(delivery, error)
-        else new(error.is_a?(Fail) || delivery.retries_exhausted ? :fail : :retry, delivery, error)
+        when Fail then new(:fail, delivery, error)
+        else delivery.retries_exhausted ? new(:fail, delivery, error) : new(:retry, delivery, error, **kept)
         end
       end
 

@@ -9,7 +9,10 @@ module Queen
     LOAD = "SELECT queen.load_steps($1::uuid, $2::uuid)::text AS loaded"
     CHILDREN = "SELECT message_id::text, duplicate " \
                "FROM queen.enqueue_children($1::uuid, $2::uuid, $3, $4::jsonb, $5::jsonb)"
+    BEGIN_STEP = "SELECT queen.begin_step($1::uuid, $2::uuid, $3, $4::jsonb) AS answer"
+    PASSED = "SELECT queen.had_passed($1::uuid, $2::uuid, $3, $4::jsonb) AS answer"
     ANY = "SELECT true FROM queen.list_steps($1, $2::uuid, '{\"max_rows\": 1}')"
+    OPEN = %w[absent pending].freeze
     # After these SQLSTATEs, a new connection may also find the new primary.
     OUTAGE = /\A(08|57P|25006)/
 
@@ -26,11 +29,37 @@ module Queen
       known(name, **identity) || Transactions.reading("await_step") { |pool| look(name, pool:, **identity) }
     end
 
+    # Returns the outcome and result, unless the name is that of another kind of step.
+    def expect(name, found, outcomes)
+      outcomes.include?(found.first) ? found : raise(Error, "the job has another kind of step named #{name.inspect}")
+    end
+
     # The name and round of the wait for which the job was woken. That is not worth failing a job that has ended.
     def woken_by
       (@loaded ||= load_steps)["woken_by"]&.values_at("step", "round")
     rescue ActiveRecord::ActiveRecordError, PG::Error
       nil
+    end
+
+    # Whether a wait had ended before this run. That reads no signal.
+    def ended?(name, round) = !OPEN.include?(steps.dig([name, round, false], "outcome") || "absent")
+
+    # The names and rounds of the steps and waits that earlier runs went on to after this failure.
+    def after(name, failure) = steps.dig([name, failure, true], "then").to_a.map { _1.values_at("step", "round") }
+
+    # The name and round of the furthest step or wait that earlier runs came to, or nil.
+    def last = loaded["last"]&.values_at("step", "round")
+    def passed = loaded["passed"] || {}
+
+    def store_passed(name, replaying)
+      leased { query(PASSED, name, Codec.generate({ replaying: })) }.first["answer"]
+    end
+
+    # Returns "begun", "last_attempt", "saved" or "cancelled".
+    def begin_step(name, failure:, **options)
+      answer = repeating { query(BEGIN_STEP, name, Codec.generate({ failure:, **options.compact })) }.first["answer"]
+      @lease.commits.note(name, failure, saved: true) if answer == "cancelled"
+      answer == "lost" ? lost : answer
     end
 
     # Returns the step's outcome and result.
@@ -41,7 +70,7 @@ module Queen
     # The same, but "waiting" has ended the delivery, so a heartbeat that finds no lease is no alarm.
     def await(name, timeout, **options)
       row = known(name, **options.slice(:round))
-      return row if row && !%w[absent pending].include?(row.first)
+      return row if row && !OPEN.include?(row.first)
 
       look(name) if @lease.completing?
       repeating do
@@ -54,14 +83,14 @@ module Queen
     end
 
     # Saves the JSON that the block returns, and returns its value.
-    def save(name, pool)
+    def save(name, pool, **options)
       completed_before = @lease.completing?
       json = yield
       # A block that was told to stop may have done only a part of its work.
       lost if @lease.signalled? && !@lease.completing?
       # If an error follows, only the server knows whether the step has committed.
       steps.store([name, 1, false], { "large" => true })
-      row = insert(name, json, pool)
+      row = insert(name, json, pool, **options)
       return Codec.parse(row["result"] || "null") if row["saved"] || (@lease.completing? && !completed_before)
 
       # A call that was repeated after its answer got lost finds its own step.
@@ -69,8 +98,8 @@ module Queen
       outcome == "saved" ? stored : lost
     end
 
-    def save_failure(name, failure, json, pool)
-      insert(name, json, pool, failure:)["saved"] || look(name, pool:, failure:).first == "failed" || lost
+    def save_failure(name, failure, json, pool, **options)
+      insert(name, json, pool, failure:, **options)["saved"] || look(name, pool:, failure:).first == "failed" || lost
     end
 
     # Ends the run before a step's work if that step could not be saved.
@@ -79,11 +108,9 @@ module Queen
     end
 
     def add_children(name, flow, **options)
-      rows = repeating { query(CHILDREN, name, flow.dump, Codec.generate(options.compact)) }
+      rows = leased { query(CHILDREN, name, flow.dump, Codec.generate(options.compact)) }
       @lease.commits.note(name, saved: true)
-      flow.inserted(rows)
-    rescue ActiveRecord::StatementInvalid => e
-      Database.sqlstate(e.cause) == "QN001" ? lost : raise
+      flow.inserted(rows) if rows.any?
     end
 
     # A delivery does not tell of early signals. A role that may not ask could not retry the job in place either.
@@ -96,7 +123,7 @@ module Queen
     private
 
     def insert(name, json, pool, **options)
-      row = repeating(pool) { query(SAVE, name, json, Codec.generate(options), pool:).first }
+      row = repeating(pool) { query(SAVE, name, json, Codec.generate(options.compact), pool:).first }
       @lease.commits.note(name, options[:failure], saved: row["saved"])
       row
     end
@@ -105,14 +132,23 @@ module Queen
       @delivery.steps? ? Codec.parse(query(LOAD).first["loaded"]) : { "steps" => [] }
     end
 
-    def steps
+    def loaded
       @loaded ||= @delivery.steps? ? repeating { load_steps } : load_steps
-      @steps ||= (@loaded["steps"] || lost).index_by { [_1["step"], _1["round"], _1["kind"] == "failure"] }
+      @loaded["steps"] ? @loaded : lost
     end
+
+    def steps = @steps ||= loaded["steps"].index_by { [_1["step"], _1["round"], _1["kind"] == "failure"] }
 
     def known(name, round: 1, failure: nil)
       step = steps.fetch([name, failure || round, !failure.nil?], { "outcome" => "absent" })
       step.values_at("outcome", "result") unless step["large"]
+    end
+
+    # For a call that raises if the lease is lost.
+    def leased(&call)
+      repeating(&call)
+    rescue ActiveRecord::StatementInvalid => e
+      Database.sqlstate(e.cause) == "QN001" ? lost : raise
     end
 
     # Outlasts an outage for as long as the lease does, or a step's work would be done again.

@@ -3,9 +3,6 @@
 module Queen
   # Stores the error of a step, and builds one that a rescue clause takes for the same.
   module StepError
-    # A failure that is too large to save would stop the job. That of a statement has all its values.
-    LONGEST_FIELD = 100_000
-
     class << self
       def dump(error, *causes)
         Result.dump({ **describe(error), causes: causes.first(Outcome::CAUSES).map { describe(_1) } })
@@ -23,15 +20,14 @@ module Queen
       private
 
       def describe(error)
-        fields = error.instance_variables.to_h { [_1.to_s, field(error.instance_variable_get(_1))] }
+        fields = error.instance_variables.to_h { [_1.to_s, field(_1, error.instance_variable_get(_1))] }
         classes = error.class.ancestors.grep(Class).select { _1 <= StandardError }.filter_map(&:name)
         { error: Outcome.summary(error), classes:, fields: }
       end
 
       # Of an invalid model, the attributes are left out, since they may be secret.
-      def field(value)
-        stored = { value: StepResult.json(StepResult.pack(value) { nil }) }
-        return {} if Codec.generate(stored).bytesize > LONGEST_FIELD
+      def field(name, value)
+        stored = StepField.dump(name, value) or return {}
         return stored unless value.is_a?(ActiveModel::Validations)
 
         errors = value.errors.map { [_1.attribute, _1.type, _1.message] }
@@ -53,7 +49,7 @@ module Queen
       end
 
       def revive(stored)
-        value = StepResult.unpack(stored["value"])
+        value = StepField.read(stored["value"])
         model = find(stored["model"], ActiveModel::Validations) or return value
         value ||= model < ActiveRecord::Base ? model.new : model.allocate
         stored["errors"].each { |name, type, message| with_message(value.errors.add(name, type.to_sym), message) }

@@ -6,9 +6,11 @@ module Queen
   # The errors of one run's steps. Once the code has caught one and gone on, later runs must see it too, or a step that
   # was compensated for could succeed after all.
   class StepFailures
-    def initialize(delivery, calls)
+    def initialize(delivery, calls, way, cancellation)
       @delivery = delivery
       @calls = calls
+      @way = way
+      @cancellation = cancellation
       @unsaved = []
       @counts = Hash.new(0)
       @saved = {}.compare_by_identity
@@ -16,40 +18,53 @@ module Queen
 
     # Raises the error that an earlier run has saved for this call of the step, if there is one.
     def replay(name)
-      outcome, stored = @calls.find(name, failure: @counts[name] + 1)
-      return unless outcome == "failed"
+      outcome, stored = @calls.find(name, failure: number(name))
+      return unless %w[failed cancelled].include?(outcome)
 
+      @way.expect(name, @calls.after(name, number(name)))
+      cancel(name) if outcome == "cancelled"
       error = StepError.restore(Result.read(stored))
       note_saved(name, error)
       raise error
     end
 
+    # The number of the step's next saved failure.
+    def number(name) = @counts[name] + 1
+
+    # The server has saved the cancellation as that failure, in place of the errors that the step has had since.
+    def cancel(name)
+      @unsaved.reject! { |each, _| each == name }
+      @counts[name] += 1
+      @cancellation.meet(name)
+    end
+
     # An error that leaves several steps counts for the outermost, since a replay does not enter that.
-    def watch(name)
+    def watch(name, aside)
       yield
     rescue StandardError => e
       @unsaved.reject! { |inner, error| inner != name && error.equal?(e) }
-      @unsaved << [name, e]
+      @unsaved << [name, e, aside]
       raise
     end
 
     # To try the same step again is not to go on.
-    def go_on(following)
-      return if @unsaved.all? { |name, _| name == following }
+    def go_on(step, round, aside)
+      return if @unsaved.all? { |name, _| name == step }
 
-      while (name, error = @unsaved.first)
+      while (name, error, failed_aside = @unsaved.first)
         json = StepError.dump(*own_chain(error))
-        Transactions.stepping { |pool| @calls.save_failure(name, @counts[name] + 1, json, pool) }
-        note_saved(*@unsaved.shift)
+        options = { aside: failed_aside || nil, next: ({ step:, round: } unless aside || failed_aside) }
+        Transactions.stepping { |pool| @calls.save_failure(name, number(name), json, pool, **options) }
+        note_saved(*@unsaved.shift.first(2))
       end
     end
 
-    # Whether the error is a step's, and not one of queen's own calls.
-    def include?(error) = @saved.key?(error) || unsaved?(error)
+    # Whether the error is a step's or a cancellation, and not one of queen's own calls.
+    def include?(error) = replayed?(error) || unsaved?(error)
 
-    # The errors that retry_on and discard_on may go by, if this is a step's new error. Otherwise a refund that fails
-    # would be discarded for the error that it makes up for.
-    def to_handle(error) = (own_chain(error) if unsaved?(error))
+    # The errors that retry_on and discard_on may go by, if this is a step's new error or follows a cancellation.
+    # Otherwise a refund that fails would be discarded for the error that it makes up for.
+    def to_handle(error) = (own_chain(error) if unsaved?(error) || @cancellation.met?)
 
     # Why a retry would be of no use after this error, or nil.
     def final(error)
@@ -69,10 +84,11 @@ module Queen
     # An error that is raised in a rescue clause has the caught one as its last cause.
     def own_chain(error)
       chain = [error]
-      chain << error while (error = error.cause) && !@saved.key?(error) && chain.none? { _1.equal?(error) }
+      chain << error while (error = error.cause) && !replayed?(error) && chain.none? { _1.equal?(error) }
       chain
     end
 
+    def replayed?(error) = @saved.key?(error) || error.is_a?(Cancelled)
     def unsaved?(error) = @unsaved.any? { |_, each| each.equal?(error) }
   end
 end

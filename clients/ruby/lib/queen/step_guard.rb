@@ -12,7 +12,14 @@ module Queen
     def initialize(delivery, job)
       @delivery = delivery
       @job = job
+      @fiber = Fiber.current
     end
+
+    # Whether this code may run beside the job's own, in another thread or fiber.
+    def branch? = !Fiber.current.equal?(@fiber)
+
+    # Whether a replay need not come to a step that begins here. A continuation skips what it has finished.
+    def aside? = branch? || !@delivery.current_step.nil? || @job.queen_continuation?
 
     def check
       raise Fail, refusal if refusal
@@ -42,6 +49,10 @@ module Queen
     # Waits are told apart by counting them from the top, but a continuation does not start there.
     def before_later_round(name)
       refuse "a continuation cannot wait for #{name.inspect} again: use another name" if @job.queen_continuation?
+    end
+
+    def before_passed
+      refuse "a continuation does not restart from the top, so it cannot ask had_passed?" if @job.queen_continuation?
     end
 
     # Whether to give the job back before its next step. Only its own thread can leave, and only from outside a step.

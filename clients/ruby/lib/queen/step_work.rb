@@ -15,11 +15,15 @@ module Queen
     def reset? = advanced? && @delivery.attempts_used > 1
 
     # Returns the value as it is stored.
-    def run(name, transaction, &block)
-      work = -> { dump(name, @delivery.in_step(name, &block)) }
+    def run(name, transaction, time_limit, &block)
+      limit = StepLimit.new(@delivery, name, time_limit) if time_limit && @delivery.lease&.news
+      work = -> { dump(name, @delivery.in_step(name) { limit ? limit.watch { block.call } : block.call }) }
       stored = Transactions.stepping { |pool| transaction ? commit(name, pool, &work) : save(name, pool, &work) }
       @advanced = true
       stored
+    rescue StandardError, TimeLimitExceeded => e
+      limit&.check(e)
+      raise
     end
 
     private
@@ -52,7 +56,7 @@ module Queen
     def save(name, pool, &work)
       return Codec.parse(work.call || "null") unless @delivery.lease
 
-      @calls.save(name, pool, &work)
+      @calls.save(name, pool, aside: @guard.aside? || nil, &work)
     rescue ActiveRecord::StatementInvalid => e
       raise unless StepCalls.too_large?(e)
 

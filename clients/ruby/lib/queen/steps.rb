@@ -1,53 +1,62 @@
 # frozen_string_literal: true
 
 module Queen
-  # A child or a need, as the job that has waited for it sees it.
-  JobResult = Struct.new(:name, :queue, :id, :state, :result, keyword_init: true) do
-    def completed? = state == "completed"
-  end
-
-  # The steps of one run of a job.
-  #
-  # A wait leaves the job by throw, since error trackers and Active Job's log take any exception for a failure.
-  # Whether a throw commits a transaction depends on the version of Rails, so a wait refuses to be in one.
+  # The steps and waits of one run of a job.
   class Steps
-    # The name and timeout of the step at which the run has ended, if it has.
-    attr_reader :awaited
     # How many steps this run has saved or replayed.
     attr_reader :passed
 
     delegate :advanced?, :reset?, to: :@work
-    delegate :to_handle, to: :@failures
+    delegate :awaited, to: :@waits
 
     def initialize(delivery, job)
       @delivery = delivery
       @job = job
       @calls = StepCalls.new(delivery, delivery.lease)
       @guard = StepGuard.new(delivery, job)
-      @failures = StepFailures.new(delivery, calls)
+      @way = StepWay.new(calls, @guard)
+      @cancellation = StepCancellation.new(delivery)
+      @attempts = StepAttempts.new
+      @failures = StepFailures.new(delivery, calls, @way, @cancellation)
       @work = StepWork.new(delivery, calls, @guard)
-      @rounds = {}
+      @waits = StepWaits.new(delivery, job, calls, @way, @cancellation)
+      @rounds = Hash.new(0)
       @troubles = {}
       @passed = 0
     end
 
-    def step(name, transaction: true)
-      raise ArgumentError, "queen.step needs a block" unless block_given?
+    def step(name, transaction: true, max_attempts: nil, time_limit: nil, &block)
+      raise ArgumentError, "queen.step needs a block" unless block
 
+      StepAttempts.check(max_attempts)
+      time_limit = Codec.time_limit(time_limit)
       once(name) do |text|
         @failures.replay(text)
-        outcome, stored = calls.find(text)
-        if expect(text, outcome, %w[saved absent]) == "absent"
-          admit(text) if @delivery.lease
-          stored = @failures.watch(text) { @work.run(text, transaction) { yield.tap { @guard.check } } }
-        end
+        outcome, stored = calls.expect(text, calls.find(text), %w[saved absent])
+        stored = attempt(text, max_attempts) { work(text, transaction, time_limit, &block) } if outcome == "absent"
         @passed += 1
         StepResult.unpack(Result.read(stored))
       end
     end
 
+    def cancellable(&block)
+      block ? @cancellation.inside(&block) : raise(ArgumentError, "queen.cancellable needs a block")
+    end
+
+    def had_passed?(name)
+      text = Codec.name(name)
+      return false unless @delivery.lease
+
+      @guard.before_passed
+      @troubles.delete([text])
+      @way.passed?(text)
+    rescue ActiveRecord::ActiveRecordError, PG::Error => e
+      note_trouble([text], e)
+      raise
+    end
+
     def sleep_for(name, duration)
-      waiting(name) { |text| await(text, Float(duration), %w[timed_out signalled], sleep: true) }
+      waiting(name) { |text| @waits.await(text, Float(duration), %w[timed_out signalled], sleep: true) }
       nil
     end
 
@@ -55,10 +64,10 @@ module Queen
 
     # A signal without a value gives true, so that nil always means the timeout.
     def wait_for(name, timeout: nil)
-      outcome, stored = waiting(name, again: @rounds.key?(Codec.name(name))) do |text|
-        round = @rounds.fetch(text, 0) + 1
+      round = @rounds[Codec.name(name)] + 1
+      outcome, stored = waiting(name, round) do |text|
         @guard.before_later_round(text) if round > 1
-        await(text, timeout, %w[signalled timed_out], round: (round if round > 1)).tap { @rounds[text] = round }
+        @waits.await(text, timeout, %w[signalled timed_out], round:) { @rounds[text] = round }
       end
       Result.read(stored).then { |value| value.nil? || value } if outcome == "signalled"
     end
@@ -69,40 +78,46 @@ module Queen
       on_failure = Codec.choice(:on_failure, on_failure, Flow::ON_FAILURE)
       waiting(name) do |text|
         @failures.replay(text)
-        outcome, page = calls.find(text)
-        calls.add_children(text, @failures.watch(text) { flow_of(jobs, &block) }, on_failure:) if outcome == "absent"
-        _, page = await(text, timeout, %w[ended timed_out]) unless outcome == "ended"
-        jobs_of(text, page)
+        @waits.children(text, timeout, on_failure) { @failures.watch(text, @guard.aside?) { flow_of(jobs, &block) } }
       end
     end
 
-    def needs
-      @needs ||= jobs_of("needs", calls.find("needs").last)
-    end
+    def needs = @needs ||= @waits.needs
 
     # Whether the job is known to be part of a flow. Its first step may have failed.
     def in_flow? = !@names.nil? || @delivery.steps? || @delivery.needed?
     def signalled? = calls.any?
 
-    # The dead letter that must end the job instead of this error or of its retry, or nil.
+    def cancelled? = @cancellation.met?
+    def failed_with = @attempts.error
+    def last_attempt = @attempts.last
+
+    # The errors that retry_on, discard_on and rescue_from may go by, or nil for all. None once the outcome is settled.
+    def to_handle(error) = @guard.refusal || failed_with ? [] : @failures.to_handle(error)
+
+    # What must end the attempt instead of this error or of its retry, or nil: a dead letter, or a step's error.
     def verdict(error)
-      reason = @guard.refusal || @failures.final(error)
-      Fail.new(reason) if reason && !(error.is_a?(Fail) && error.message == reason)
+      return if error.is_a?(Interrupt) && !error.is_a?(StepAttempts::Failed)
+
+      reason = @guard.refusal || @failures.final(failed_with || error) or return failed_with
+      Fail.new(reason) unless error.is_a?(Fail) && error.message == reason
+    end
+
+    # Active Job is done with the job, which ends unless it has asked for a retry.
+    def check_end
+      @guard.check
+      @attempts.check
+      @way.check if @delivery.successors.empty?
     end
 
     # The job is about to be completed. A continuation skips its finished steps, with the waits in them.
     def finish
-      @guard.check
+      check_end
       return if @finished || @delivery.rescued || @delivery.successors.any? || @job.queen_continuation?
 
       check_troubles
       @finished = true
-      name, round = calls.woken_by
-      return if name.nil? || name == "needs" || (@names&.include?(name) && @rounds.fetch(name, 1) >= round)
-
-      Notice.write(:warn, "#{@delivery.label} (#{@job.class}) has completed without coming back to its wait " \
-                          "#{name.inspect}: perform restarts from the top, so move the condition of an early " \
-                          "return into a step")
+      @waits.check_return unless cancelled?
     end
 
     private
@@ -110,26 +125,37 @@ module Queen
     attr_reader :calls
 
     # A second step of that name would silently get the result of the first. One that has failed may be tried again.
-    def once(name, again: false)
+    def once(name, round = 1)
       text = Codec.name(name)
       enter
       @troubles.delete(text)
       check_troubles
-      @names ||= Set["needs"]
-      fresh = @names.add?(text)
-      raise ArgumentError, "the step name #{text.inspect} is taken: each step needs its own" unless fresh || again
+      fresh = (@names ||= Set["needs"]).add?(text)
+      raise ArgumentError, "the step name #{text.inspect} is taken: each step needs its own" unless fresh || round > 1
 
-      @failures.go_on(text) if @delivery.lease
+      go_on(text, round) if @delivery.lease
       yield text
     rescue StandardError => e
       @names.delete(text) if fresh
-      @troubles[text] = e unless @failures.include?(e) || @troubles.any?
+      note_trouble(text, e)
       raise
+    end
+
+    def go_on(name, round)
+      @way.visit(name, round)
+      @failures.go_on(name, round, @guard.aside?)
+      @attempts.last = nil unless @delivery.current_step
+      @delivery.mishaps&.visit(name)
+    end
+
+    def note_trouble(key, error)
+      @troubles[key] = error unless @failures.include?(error) || @troubles.any?
     end
 
     # An ensure clause may come to a step while the job is leaving for a wait.
     def enter
       throw @delivery if awaited
+      @attempts.check
       @guard.before_any
     end
 
@@ -139,65 +165,42 @@ module Queen
       raise @troubles.values.first if @troubles.any?
     end
 
-    def admit(name)
-      @guard.before_work(name)
-      calls.check
-      return unless @guard.stop_here?
+    def attempt(name, max_attempts, &work)
+      return yield unless @delivery.lease
 
-      @job.queen_keep_progress if @job.queen_unsaved_progress?
-      leave(nil, nil)
+      admit(name)
+      cancellable = @cancellation.possible?
+      return yield unless cancellable || max_attempts
+
+      answer = calls.begin_step(name, failure: @failures.number(name), cancellable:, max_attempts:)
+      @failures.cancel(name) if answer == "cancelled"
+      max_attempts ? @attempts.run(name, answer == "last_attempt", &work) : yield
     end
 
-    def waiting(name, **options, &block)
+    def admit(name)
+      @guard.before_work(name)
+      @way.check(name)
+      @delivery.mishaps&.before(name, @delivery)
+      calls.check
+      @waits.give_back if @guard.stop_here?
+    end
+
+    def work(name, transaction, time_limit, &block)
+      @failures.watch(name, @guard.aside?) do
+        raise StepTimeout, StepLimit.reason(name, time_limit) if @delivery.mishaps&.times_out?(name)
+
+        @work.run(name, transaction, time_limit) { @cancellation.outside(&block).tap { @guard.check } }
+      end
+    end
+
+    def waiting(name, round = 1, &block)
       raise Error, "only a job that queen runs can wait: use perform_later, or Queen::TestHelper" unless @delivery.lease
 
       enter
       @guard.before_wait
-      once(name, **options, &block)
+      once(name, round, &block)
     end
 
-    def await(name, timeout, outcomes, **options)
-      timeout &&= Float(timeout).clamp(0..)
-      keep_continuation(name)
-      outcome, stored = calls.await(name, timeout, **options.compact)
-      leave([name, *options[:round]].join("#"), timeout) if outcome == "waiting"
-      [expect(name, outcome, outcomes), stored]
-    end
-
-    # A continuation's progress is in the message, which a wait does not write. So the job is first given back with it.
-    def keep_continuation(name)
-      return unless @job.queen_unsaved_progress?(name) && %w[absent pending].include?(calls.find(name).first)
-
-      @job.queen_keep_progress(name)
-      leave(nil, nil)
-    end
-
-    def leave(name, timeout)
-      @awaited = [name, timeout]
-      throw @delivery
-    end
-
-    def expect(name, outcome, outcomes)
-      outcomes.include?(outcome) ? outcome : raise(Error, "the job has another kind of step named #{name.inspect}")
-    end
-
-    def flow_of(jobs)
-      Flow.new.tap do |flow|
-        (jobs.is_a?(Enumerable) ? jobs : Array.wrap(jobs)).each { |job| flow.add(job) }
-        yield flow if block_given?
-      end
-    end
-
-    def jobs_of(name, page)
-      jobs = []
-      while page
-        jobs.concat(page.fetch("jobs"))
-        page = page["resume_after"]&.then { |after| calls.look(name, after:).last }
-      end
-      jobs.map do |job|
-        JobResult.new(id: job["message_id"], result: Result.read(job["result"]),
-                      **job.slice("name", "queue", "state").symbolize_keys)
-      end
-    end
+    def flow_of(jobs, &block) = Flow.new.tap { |flow| flow.add_all(jobs) }.tap { |flow| block&.call(flow) }
   end
 end

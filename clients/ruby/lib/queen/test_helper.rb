@@ -2,6 +2,8 @@
 
 require "queen"
 require "queen/test_clock"
+require "queen/test_events"
+require "queen/test_mishaps"
 
 module Queen
   # Lets a test see and run the jobs that are in queen, also inside a transaction that rolls back.
@@ -50,23 +52,45 @@ module Queen
       assert_queen_enqueued(job_class, count: 0, **expected)
     end
 
-    # Runs the jobs that are due and those that they enqueue, and returns their number. An error that would be retried
-    # or make a dead letter is recorded, and then raised.
+    # Runs the jobs that are due, the consumers of events, and what those send, and returns the number of runs. An error
+    # that would be retried or make a dead letter is recorded, and then raised.
     # It also raises if a job runs 100 times. Time limits do not apply. After travel, jobs past their ttl are cancelled.
-    def perform_queen_jobs(queue: nil, scheduled: false)
+    # +cancel_at+ and +time_out+ name a step or wait.
+    def perform_queen_jobs(queue: nil, scheduled: false, cancel_at: nil, time_out: nil)
+      mishaps = TestMishaps.new(cancel_at, time_out)
+      events = TestEvents.new { |name| queue.nil? || name == queue.to_s }
+      queen_prepare(queue, events, mishaps)
       queen_hasten(queue) if scheduled
       queen_catch_up(queue)
       runs = Hash.new(0)
-      while (job = queen_next_job(queue) || (queen_catch_up(queue) && queen_next_job(queue)))
-        queen_perform(job)
-        next if (runs[[job.current.idempotency_key, job.current.awaited&.first]] += 1) < MOST_RUNS
+      while (delivery = queen_run_next(queue, mishaps) || events.run_next)
+        next if (runs[[delivery.idempotency_key, delivery.group, delivery.awaited&.first]] += 1) < MOST_RUNS
 
-        raise Error, "#{job.current.label} has run #{MOST_RUNS} times: it keeps asking to run again without a delay"
+        raise Error, "#{delivery.label} has run #{MOST_RUNS} times: it keeps asking to run again without a delay"
       end
+      mishaps.check
       runs.values.sum
     end
 
     private
+
+    def queen_prepare(queue, events, mishaps)
+      queen_list(queue, "waiting").each { |row, _| mishaps.strike(row["queue"], row["message_id"]) } if mishaps.any?
+      return if queen_queues(queue).any? || events.consumers.any?
+
+      Notice.write(:warn, "perform_queen_jobs has nothing to run: there is no work queue, and no log with a " \
+                          "consumer#{", named #{queue.to_s.inspect}" if queue}")
+    end
+
+    # Returns the delivery of the job that it has run, or nil.
+    def queen_run_next(queue, mishaps)
+      lease = queen_next_job(queue) || (queen_catch_up(queue) && queen_next_job(queue)) or return
+      lease.current.tap do |delivery|
+        delivery.mishaps = mishaps
+        queen_perform(lease)
+        mishaps.strike(delivery.queue, delivery.message_id) if mishaps.any? && delivery.awaited
+      end
+    end
 
     # Active Job's helpers clear the test adapter's lists before each test.
     def clear_enqueued_jobs; end
@@ -156,21 +180,13 @@ module Queen
     # Queues of other workers are left alone. A job that cannot be decoded is taken, so that the test learns of it.
     def queen_next_job(queue)
       # Even a take of nothing makes those jobs ready whose needs have ended.
-      Worker::Protocol.new(Database).take([], 0, [])
+      protocol = Worker::Protocol.new(Database).tap { _1.take([], 0, []) }
       names = queen_queues(queue).lazy.select do |name|
         Database.query(LIST, name, "ready", nil, 1).any? { |row| !Performer.peek(Delivery.new(row)).nil? }
       end
-      taken = names.filter_map { |name| queen_take(name) }.first or return
+      taken = names.filter_map { |name| protocol.take_for_test([name, nil]) }.first or return
       Database.value(PROLONG, taken["id"], taken["lease"], Codec.interval(LEASE_TIME))
       Worker::Lease.new(taken.merge("lease_ms" => LEASE_TIME * 1000), Process.clock_gettime(Process::CLOCK_MONOTONIC))
-    end
-
-    def queen_take(queue)
-      protocol = Worker::Protocol.new(Database)
-      loop do
-        result = protocol.take([[queue, nil]], 1, [])
-        return result["deliveries"].first if result["deliveries"].any? || !result["more"]
-      end
     end
 
     def queen_perform(lease)

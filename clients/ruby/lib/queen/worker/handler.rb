@@ -33,6 +33,7 @@ module Queen
 
       # In the watching thread. Returns whether it has claimed the handler, whose code may still be running then.
       def halt_if_due
+        overdue_steps.reject(&:expired?).each { |limit| limit.interrupt(now + grace) }
         return false unless running? && (interrupt = due_interrupt) && claim
 
         @interrupt = interrupt
@@ -47,7 +48,8 @@ module Queen
 
       # When to call #halt_if_due. One more look after a short job saves the next ones from waking the watching thread.
       def look_at
-        time = [@started_at + time_limit, @give_up_at || @lease.deadline, (@claimed ? @started_at : now) + 1].min
+        time = [@started_at + time_limit, @give_up_at || @lease.deadline, (@claimed ? @started_at : now) + 1,
+                *@delivery.step_limits.map(&:deadline)].min
         @claimed && time <= now ? Float::INFINITY : time
       end
 
@@ -105,10 +107,20 @@ module Queen
         @delivery.time_limit || @time_limit || Float::INFINITY
       end
 
+      def overdue_steps = @delivery.step_limits.select { |limit| now >= limit.deadline }
+
+      # A step that goes on after its own interrupt ends the whole attempt.
+      def overtime
+        return format("it ran for more than %g s", time_limit) if now >= @started_at + time_limit
+
+        overdue_steps.find(&:expired?)&.reason
+      end
+
       # A job gets time to notice by itself. A consumer gets none, to keep its partition in order.
       def due_interrupt
         return Interrupt.new("the worker is stopping") if @lease.interrupted?
-        return TimeLimitExceeded.new(format("it ran for more than %g s", time_limit)) if now >= @started_at + time_limit
+
+        overtime&.then { |reason| return TimeLimitExceeded.new(reason) }
         return @give_up_at = nil unless @lease.doubtful?
 
         @give_up_at ||= now + (@lease.log? ? 0 : Queen.config.cancel_grace.to_f)

@@ -31,6 +31,14 @@ module Queen
         Codec.parse(@session.value(TAKE, @worker_id, *arrays(sources), slots, ascii(reports), with_pid(options)))
       end
 
+      # Returns one delivery of the source, or nil. A test's take neither checks nor counts rates.
+      def take_for_test(source, **options)
+        loop do
+          result = take([source], 1, [], test: true, **options)
+          return result["deliveries"].first if result["deliveries"].any? || !result["more"]
+        end
+      end
+
       def wait(sources, seconds, slots = 0, reports = nil, **options)
         values = [@worker_id, *arrays(sources), slots, ascii(reports), Codec.interval(seconds), with_pid(options)]
         Codec.parse(@session.value(WAIT, *values, wait: seconds))

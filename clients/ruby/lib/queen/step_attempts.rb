@@ -1,0 +1,38 @@
+# frozen_string_literal: true
+
+module Queen
+  # Gives a step attempts of its own. Before the last, the step's error ends the run without being seen by its code.
+  class StepAttempts
+    MOST = 32_767
+
+    # Leaves perform past any plain rescue. Unlike a throw, it also gets out of another thread.
+    class Failed < Interrupt; end
+
+    # The error that this attempt fails with, whatever the code does next.
+    attr_reader :error
+    # Whether this is the last attempt of the step whose limit stands for the job's, or nil if no step's does.
+    attr_accessor :last
+
+    def self.check(value)
+      return if value.nil? || (value.is_a?(Integer) && value.between?(1, MOST))
+
+      raise ArgumentError, "max_attempts must be an integer from 1 to #{MOST}, not #{value.inspect[0, 80]}"
+    end
+
+    def run(name, last)
+      outer = @last
+      @last = last
+      yield.tap { @last = outer }
+    rescue StandardError => e
+      raise if e.is_a?(Fail) || (last && !e.is_a?(Postpone))
+
+      @error = e
+      @reason = "step #{name.inspect} will be tried again after #{Outcome.summary(e)}"
+      check
+    end
+
+    def check
+      raise Failed, @reason if error
+    end
+  end
+end

@@ -1,0 +1,103 @@
+# frozen_string_literal: true
+
+require "net/http"
+require "open-uri"
+require "step_testing"
+
+# What a replay can read from the error of a step.
+class SavedErrorTest < QueenTest
+  include StepTesting
+
+  class Detailed < StandardError
+    attr_reader :details
+
+    def initialize(details)
+      @details = details
+      super("no luck")
+    end
+  end
+
+  Reason = Struct.new(:kind, :tags, :api_key, :inner)
+
+  # Like the headers of Faraday.
+  class Headers < Hash
+    def [](name) = super(name.downcase)
+    def key?(name) = super(name.downcase)
+  end
+
+  test "an error of Net::HTTP keeps its response, without credentials" do
+    work = ->(url) { Net::HTTP.get_response(url, "Authorization" => "Bearer hush", "Cookie" => "id=hush").value }
+    read = lambda do |error|
+      response = error.response
+      [(:unpaid if Net::HTTPPaymentRequired === response), response.code, response["Retry-After"], # rubocop:disable Style/CaseEquality
+       response.content_type, JSON.parse(response.body)]
+    end
+    answers = serving('{"why": "geprüft"}') { |url| both_runs(read) { work.call(url) } }
+    assert_equal [[:unpaid, "402", "7", "application/json", { "why" => "geprüft" }]] * 2, answers
+  end
+
+  test "a status outlasts a body that is long or binary" do
+    ["x" * 200_000, "\xff\0".b].each do |body|
+      answers = serving(body) { |url| both_runs(->(e) { e.response.code }) { Net::HTTP.get_response(url).value } }
+      assert_equal %w[402 402], answers
+    end
+  end
+
+  test "an error of open-uri keeps its status" do
+    answers = serving("") { |url| both_runs(->(e) { [e.io.status, e.io.meta["retry-after"]] }) { url.read } }
+    assert_equal [[["402", "Payment Required"], "7"]] * 2, answers
+  end
+
+  test "a database's error keeps its SQLSTATE and constraint" do
+    id = Note.create!.id
+    read = ->(e) { [PG::PG_DIAG_SQLSTATE, PG::PG_DIAG_CONSTRAINT_NAME].map { e.cause.result.error_field(_1) } }
+    assert_equal [%w[23505 notes_pkey]] * 2, both_runs(read) { Note.create!(id:) }
+  end
+
+  test "a response that is a hash keeps its status and headers, but not its request" do
+    headers = Headers.new.update("retry-after" => "7", "set-cookie" => "hush", "x-auth-token" => "hush")
+    response = { status: 429, headers:, request: { body: "hush" } }
+    read = ->(e) { [e.details[:status], e.details[:headers]["Retry-After"]] }
+    assert_equal [[429, "7"]] * 2, both_runs(read) { raise Detailed, response }
+  end
+
+  test "small objects and sets are kept, also if they contain themselves" do
+    reason = Reason.new(:declined, Set[:fraud], "hush").tap { _1.inner = _1 }
+    read = ->(e) { [e.details.is_a?(Reason), e.details.kind, e.details[:tags], e.details.inner.kind] }
+    assert_equal [[true, :declined, Set[:fraud], :declined]] * 2, both_runs(read) { raise Detailed, reason }
+    assert_equal ["no luck"] * 2, both_runs(:message.to_proc) { raise Detailed, [].tap { _1 << _1 << _1 } }
+  end
+
+  private
+
+  # What the first run and a replay read from the block's error.
+  def both_runs(read, &work)
+    seen = @seen
+    enqueue do
+      queen.step(:call, &work)
+    rescue StandardError => e
+      seen << read.call(e)
+      queen.sleep_for(:nap, 1.day)
+    end
+    assert_empty replay
+    assert_no_match "hush", Queen.list_steps("default", @id).to_json
+    assert_equal [[], nil], [replay, state]
+    all_seen
+  end
+
+  # Answers one request.
+  def serving(body)
+    TCPServer.open("127.0.0.1", 0) do |server|
+      thread = Thread.new do
+        client = server.accept
+        client.gets("\r\n\r\n")
+        client.write("HTTP/1.1 402 Payment Required\r\nRetry-After: 7\r\nSet-Cookie: id=hush\r\n" \
+                     "Content-Type: application/json\r\nContent-Length: #{body.bytesize}\r\n\r\n", body)
+        client.close
+      end
+      yield URI("http://127.0.0.1:#{server.local_address.ip_port}/charges?key=hush")
+    ensure
+      thread&.kill
+    end
+  end
+end
