@@ -125,7 +125,7 @@ class QueenHelpersTest < ActiveSupport::TestCase
     seen = []
     ScriptJob.script = lambda do
       states = queen.children(:parts, NoteJob.new("part")).map(&:state)
-      queen.wait_for(:go, timeout: 1.day) || queen.wait_for(:go, timeout: 1.day)
+      nil until queen.wait_for(:go, timeout: 1.day)
       queen.step(:ship, time_limit: 30) { seen << :shipped }
     rescue Queen::StepTimeout => e
       seen << states << e.message

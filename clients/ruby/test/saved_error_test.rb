@@ -48,10 +48,10 @@ class SavedErrorTest < QueenTest
     assert_equal [[["402", "Payment Required"], "7"]] * 2, answers
   end
 
-  test "a database's error keeps its SQLSTATE and constraint" do
+  test "a database's error keeps its SQLSTATE and constraint, but not the statement's values" do
     id = Note.create!.id
     read = ->(e) { [PG::PG_DIAG_SQLSTATE, PG::PG_DIAG_CONSTRAINT_NAME].map { e.cause.result.error_field(_1) } }
-    assert_equal [%w[23505 notes_pkey]] * 2, both_runs(read) { Note.create!(id:) }
+    assert_equal [%w[23505 notes_pkey]] * 2, both_runs(read) { Note.create!(id:, text: "hush") }
   end
 
   test "a response that is a hash keeps its status and headers, but not its request" do

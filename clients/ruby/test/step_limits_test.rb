@@ -100,7 +100,8 @@ class StepLimitsTest < QueenTest
       work_off
     end
     assert_equal ['step "charge" ran for more than 0.05 s'] * 3, notes
-    eventually { !value("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()") }
+    sleeping = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()"
+    eventually { !value(sleeping) }
   end
 
   test "a time limit uses one of the step's attempts, and the job's own limit still holds" do

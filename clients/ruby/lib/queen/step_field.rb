@@ -10,8 +10,8 @@ module Queen
     SHORT = 1000
     OBJECT_DEPTH = 2
     SECRET = /\A@?req(uest(_headers|_body)?)?\z|authoriz|cookie|passw|secret|credential|api.?key|[-_]token\z/i
-    # An object's readers may also lead to a client and its settings.
-    PRIVATE = /token|key|auth|ur[il]|env|conn|client|config|option|session|socket|logger/i
+    # An object's readers may also lead to a client, its settings, or the values of a statement.
+    PRIVATE = /token|key|auth|ur[il]|env|conn|client|config|option|session|socket|logger|bind|param/i
     # Responses often compute these.
     GETTERS = %w[status code headers body message].freeze
     MARK = "$queen_field"
