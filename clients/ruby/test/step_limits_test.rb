@@ -53,6 +53,21 @@ class StepLimitsTest < QueenTest
     end
   end
 
+  test "a refund has the job's attempts anew after a step's last attempt, or a cancellation in it" do
+    [{}, { cancel_at: :charge }].product([ScriptJob, StubbornJob]) do |options, job_class|
+      errors = [KeyError]
+      enqueue(job_class, max_attempts: 2) do
+        queen.cancellable { queen.step(:charge, max_attempts: 3) { raise IOError } }
+      rescue IOError, Queen::Cancelled
+        queen.step(:refund) { errors.any? ? raise(errors.pop) : Note.create!(text: "refund") }
+      end
+      replay(2)
+      replay(1, **options)
+      assert_equal ["retrying", [], nil], [state, replay, state]
+    end
+    assert_equal ["refund"] * 4, notes
+  end
+
   test "discard_on waits for the last attempt, but Queen::Fail does not" do
     enqueue { queen.step(:charge, max_attempts: 2) { raise ScriptJob::Obsolete } }
     assert_equal [[ScriptJob::Obsolete], nil], [replay(2).map(&:class), state]

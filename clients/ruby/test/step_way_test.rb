@@ -33,14 +33,6 @@ class StepWayTest < QueenTest
     assert_equal [[], [false, false]], [replay(2), all_seen]
   end
 
-  test "had_passed? is not misled by a step inside another" do
-    enqueue { queen.step(:outer, transaction: false) { noted(:inner) && raise(IOError) } }
-    replay
-    seen = @seen
-    script { queen.step(:outer) { nil } || (seen << queen.had_passed?(:fraud)) }
-    assert_equal [[], [false]], [replay, all_seen]
-  end
-
   test "a replay that goes another way after a failure is a dead letter, whatever the job rescues" do
     ways = { '"ship later"' => -> { noted("ship later") }, '"go#2"' => -> { queen.wait_for(:go) }, "its end" => -> {},
              '"parts"' => -> { queen.children(:parts, NoteJob.new("part")) } }

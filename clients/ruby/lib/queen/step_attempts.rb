@@ -11,7 +11,7 @@ module Queen
     # The error that this attempt fails with, whatever the code does next.
     attr_reader :error
     # Whether this is the last attempt of the step whose limit stands for the job's, or nil if no step's does.
-    attr_accessor :last
+    attr_reader :last
 
     def self.check(value)
       return if value.nil? || (value.is_a?(Integer) && value.between?(1, MOST))
@@ -30,6 +30,14 @@ module Queen
       @reason = "step #{name.inspect} will be tried again after #{Outcome.summary(e)}"
       check
     end
+
+    # The job's own limit holds again, and its attempts count anew.
+    def go_on
+      @ended = true unless last.nil?
+      @last = nil
+    end
+
+    def ended? = @ended || false
 
     def check
       raise Failed, @reason if error

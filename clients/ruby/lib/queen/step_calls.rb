@@ -59,6 +59,7 @@ module Queen
     def begin_step(name, failure:, **options)
       answer = repeating { query(BEGIN_STEP, name, Codec.generate({ failure:, **options.compact })) }.first["answer"]
       @lease.commits.note(name, failure, saved: true) if answer == "cancelled"
+      @cancelled_now ||= answer == "cancelled"
       answer == "lost" ? lost : answer
     end
 
@@ -79,8 +80,12 @@ module Queen
           row["outcome"] == "waiting"
         end
       end
+      @cancelled_now ||= row["outcome"] == "cancelled" && !ended?(name, options.fetch(:round, 1))
       answer(row)
     end
+
+    # Whether a cancellation has come in this run, and not only in its replay.
+    def cancelled_now? = @cancelled_now || false
 
     # Saves the JSON that the block returns, and returns its value.
     def save(name, pool, **options)

@@ -10,9 +10,8 @@ module Queen
       @advanced = false
     end
 
-    # Whether a step was saved, and whether queen's attempts count anew since.
+    # Whether a step was saved.
     def advanced? = @advanced
-    def reset? = advanced? && @delivery.attempts_used > 1
 
     # Returns the value as it is stored.
     def run(name, transaction, time_limit, &block)

@@ -6,7 +6,6 @@ module Queen
     # How many steps this run has saved or replayed.
     attr_reader :passed
 
-    delegate :advanced?, :reset?, to: :@work
     delegate :awaited, to: :@waits
 
     def initialize(delivery, job)
@@ -88,6 +87,11 @@ module Queen
     def in_flow? = !@names.nil? || @delivery.steps? || @delivery.needed?
     def signalled? = calls.any?
 
+    # Whether this run has saved a step, gone on from one with attempts of its own, or begun to clean up.
+    def advanced? = @work.advanced? || @attempts.ended? || calls.cancelled_now?
+    # Whether queen's attempts count anew since.
+    def reset? = advanced? && @delivery.attempts_used > 1
+
     def cancelled? = @cancellation.met?
     def failed_with = @attempts.error
     def last_attempt = @attempts.last
@@ -144,7 +148,7 @@ module Queen
     def go_on(name, round)
       @way.visit(name, round)
       @failures.go_on(name, round, @guard.aside?)
-      @attempts.last = nil unless @delivery.current_step
+      @attempts.go_on unless @delivery.current_step
       @delivery.mishaps&.visit(name)
     end
 

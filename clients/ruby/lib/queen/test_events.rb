@@ -3,20 +3,12 @@
 module Queen
   # Runs the application's consumers for the test helper, on the test's own connection.
   class TestEvents
-    # The block tells whether a log is wanted.
-    def initialize(&wanted)
-      @wanted = wanted
-      @protocol = Worker::Protocol.new(Database)
-      @declared = Set.new
-    end
+    attr_reader :consumers
 
-    # A job may create a log by its first push, so this looks each time. Tests load a class only when they name it.
-    def consumers
-      logs = Database.query("SELECT queue FROM queen.describe_queues() WHERE kind = 'log'").pluck("queue")
-      return [] if (logs = logs.select(&@wanted)).empty?
-
+    # A test environment loads a class only when it is named.
+    def initialize(queue)
       Rails.application.eager_load!
-      Consumer.descendants.select { logs.include?(_1.queue) }.uniq(&:name)
+      @consumers = Consumer.descendants.select { _1.queue && (queue.nil? || _1.queue == queue.to_s) }.uniq(&:name)
     end
 
     # Runs the next message or batch, and returns its first delivery, or nil. The consumer's error is raised.
@@ -35,9 +27,8 @@ module Queen
     private
 
     def take(consumer)
-      source = { queue: consumer.queue, group: consumer.group }
-      @protocol.declare({ sources: [source] }) if @declared.add?(source)
-      @protocol.take_for_test(source.values, batch_size: consumer.batch_limits&.messages || 1)
+      batch_size = consumer.batch_limits&.messages || 1
+      Worker::Protocol.new(Database).take_for_test([consumer.queue, consumer.group], batch_size:)
     end
 
     def consume(consumer, lease)

@@ -22,7 +22,7 @@ module Queen
     LEASE_TIME = 3600
     PROLONG = "SELECT queen.change_visibility($1::uuid, $2::uuid, $3::interval)::text"
     WAKE = "SELECT queen.run_job(queue, message_id) FROM queen.get_job($1, $2::uuid) " \
-           "WHERE wait_reason IN ('sleep', 'signal') AND wait_until IS NOT NULL"
+           "WHERE wait_reason IN ('sleep', 'signal', 'cancelling') AND wait_until IS NOT NULL"
     MOST_RUNS = 100
     private_constant :LIST, :LEASE_TIME, :PROLONG, :WAKE, :MOST_RUNS
 
@@ -58,7 +58,7 @@ module Queen
     # +cancel_at+ and +time_out+ name a step or wait.
     def perform_queen_jobs(queue: nil, scheduled: false, cancel_at: nil, time_out: nil)
       mishaps = TestMishaps.new(cancel_at, time_out)
-      events = TestEvents.new { |name| queue.nil? || name == queue.to_s }
+      events = TestEvents.new(queue)
       queen_prepare(queue, events, mishaps)
       queen_hasten(queue) if scheduled
       queen_catch_up(queue)
@@ -78,8 +78,8 @@ module Queen
       queen_list(queue, "waiting").each { |row, _| mishaps.strike(row["queue"], row["message_id"]) } if mishaps.any?
       return if queen_queues(queue).any? || events.consumers.any?
 
-      Notice.write(:warn, "perform_queen_jobs has nothing to run: there is no work queue, and no log with a " \
-                          "consumer#{", named #{queue.to_s.inspect}" if queue}")
+      named = " named #{queue.to_s.inspect}" if queue
+      Notice.write(:warn, "perform_queen_jobs has nothing to run: no work queue#{named}, and no consumer of such a log")
     end
 
     # Returns the delivery of the job that it has run, or nil.

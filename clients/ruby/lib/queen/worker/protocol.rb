@@ -35,6 +35,7 @@ module Queen
       def take_for_test(source, **options)
         loop do
           result = take([source], 1, [], test: true, **options)
+          result["problems"].each { Notice.once "a queue is passed over: #{_1['error']}" }
           return result["deliveries"].first if result["deliveries"].any? || !result["more"]
         end
       end
