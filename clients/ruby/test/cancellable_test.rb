@@ -93,21 +93,21 @@ class CancellableTest < QueenTest
     assert_equal [[], "cancelled", %w[inner outside refund]], [replay, state, notes]
   end
 
-  test "a step that has failed and is then cancelled is replayed as cancelled" do
+  test "a step that has failed and is then cancelled is replayed with both errors" do
     seen = @seen
     id = -> { @id }
     enqueue do
       queen.cancellable do
-        queen.step(:ship) { raise IOError }
-      rescue IOError
-        Queen.cancel_job("default", id.call)
-        retry
+        2.times do
+          queen.step(:ship) { seen << :tried and raise IOError }
+        rescue StandardError => e
+          seen << e.class
+          Queen.cancel_job("default", id.call)
+        end
       end
-    rescue Queen::Cancelled
-      seen << :cancelled
       queen.sleep_for(:nap, 1.day)
     end
-    assert_equal [[], "cancelled", [:cancelled] * 2], [replay(2), state, all_seen]
+    assert_equal [[], "cancelled", [:tried, *[IOError, Queen::Cancelled] * 2]], [replay(2), state, all_seen]
   end
 
   test "a wait that was cancelled can be repeated" do

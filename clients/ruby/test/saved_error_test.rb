@@ -68,6 +68,20 @@ class SavedErrorTest < QueenTest
     assert_equal ["no luck"] * 2, both_runs(:message.to_proc) { raise Detailed, [].tap { _1 << _1 << _1 } }
   end
 
+  test "an error that version 1.4 has saved is replayed" do
+    seen = @seen
+    enqueue do
+      queen.step(:call) { seen << :tried }
+    rescue Detailed => e
+      seen << e.details
+    end
+    details = { "$queen" => "ruby/symbols", "value" => { "status" => 402 } }
+    saved = { error: "#{Detailed}: no luck", classes: [Detailed.name], fields: { "@details" => { value: details } } }
+    sql("SELECT queen.save_step(message_id, receipt, 'call', ?, ?), queen.postpone(message_id, receipt, '0')::text " \
+        "FROM queen.dequeue('default')", saved.to_json, { failure: 1 }.to_json)
+    assert_equal [[], [{ status: 402 }]], [replay, all_seen]
+  end
+
   private
 
   # What the first run and a replay read from the block's error.

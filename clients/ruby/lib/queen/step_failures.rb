@@ -22,20 +22,20 @@ module Queen
       return unless %w[failed cancelled].include?(outcome)
 
       @way.expect(name, @calls.after(name, number(name)))
-      cancel(name) if outcome == "cancelled"
+      meet_cancellation(name) if outcome == "cancelled"
       error = StepError.restore(Result.read(stored))
       note_saved(name, error)
       raise error
     end
 
-    # The number of the step's next saved failure.
-    def number(name) = @counts[name] + 1
+    # The number that the step's next failure has, after those that are yet to be saved.
+    def upcoming(name) = number(name) + @unsaved.count { |each, _| each == name }
 
-    # The server has saved the cancellation as that failure, in place of the errors that the step has had since.
-    def cancel(name)
-      @unsaved.reject! { |each, _| each == name }
-      @counts[name] += 1
-      @cancellation.meet(name)
+    # The server has saved the cancellation as that failure. A replay must first meet the errors before it, or it could
+    # take the cancellation for one of them, and try the step again.
+    def cancel(name, aside)
+      save_all(name, 1, aside)
+      meet_cancellation(name)
     end
 
     # An error that leaves several steps counts for the outermost, since a replay does not enter that.
@@ -49,14 +49,7 @@ module Queen
 
     # To try the same step again is not to go on.
     def go_on(step, round, aside)
-      return if @unsaved.all? { |name, _| name == step }
-
-      while (name, error, failed_aside = @unsaved.first)
-        json = StepError.dump(*own_chain(error))
-        options = { aside: failed_aside || nil, next: ({ step:, round: } unless aside || failed_aside) }
-        Transactions.stepping { |pool| @calls.save_failure(name, number(name), json, pool, **options) }
-        note_saved(*@unsaved.shift.first(2))
-      end
+      save_all(step, round, aside) unless @unsaved.all? { |name, _| name == step }
     end
 
     # Whether the error is a step's or a cancellation, and not one of queen's own calls.
@@ -75,6 +68,22 @@ module Queen
     end
 
     private
+
+    def number(name) = @counts[name] + 1
+
+    def save_all(step, round, aside)
+      while (name, error, failed_aside = @unsaved.first)
+        json = StepError.dump(*own_chain(error))
+        options = { aside: failed_aside || nil, next: ({ step:, round: } unless aside || failed_aside) }
+        Transactions.stepping { |pool| @calls.save_failure(name, number(name), json, pool, **options) }
+        note_saved(*@unsaved.shift.first(2))
+      end
+    end
+
+    def meet_cancellation(name)
+      @counts[name] += 1
+      @cancellation.meet(name)
+    end
 
     def note_saved(name, error)
       @counts[name] += 1

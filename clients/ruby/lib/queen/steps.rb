@@ -176,8 +176,8 @@ module Queen
       cancellable = @cancellation.possible?
       return yield unless cancellable || max_attempts
 
-      answer = calls.begin_step(name, failure: @failures.number(name), cancellable:, max_attempts:)
-      @failures.cancel(name) if answer == "cancelled"
+      answer = calls.begin_step(name, failure: @failures.upcoming(name), cancellable:, max_attempts:)
+      @failures.cancel(name, @guard.aside?) if answer == "cancelled"
       max_attempts ? @attempts.run(name, answer == "last_attempt", &work) : yield
     end
 
