@@ -140,5 +140,19 @@ class CancellableTest < QueenTest
       end
       assert_equal [[], "cancelled", ["charge"]], [replay(1, cancel_at: :ship), state, notes]
     end
+
+    test "a thread that the cancellation leaves behind gets it too, but not one that cleans up" do
+      enqueue do
+        gate = Thread::Queue.new
+        sibling = nil
+        queen.cancellable do
+          sibling = Thread.new { gate.pop && suppress(Queen::Cancelled) { noted(:ship) } }
+          noted(:charge) && suppress(Queen::Cancelled) { noted(:pack) }
+          Thread.new { noted(:refund) }.join
+        end
+        (gate << true) && sibling.join
+      end
+      assert_equal [[], "cancelled", %w[charge refund]], [replay(1, cancel_at: :pack), state, notes]
+    end
   end
 end

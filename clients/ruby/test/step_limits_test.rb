@@ -68,6 +68,14 @@ class StepLimitsTest < QueenTest
     assert_equal ["refund"] * 4, notes
   end
 
+  test "the attempts of a step inside another end with it" do
+    errors = [KeyError]
+    enqueue(max_attempts: 2) do
+      queen.step(:outer, transaction: false) { noted(:inner, max_attempts: 1) && errors.any? && raise(errors.pop) }
+    end
+    assert_equal [[KeyError], nil, ["inner"]], [replay(2).map(&:class), state, notes]
+  end
+
   test "discard_on waits for the last attempt, but Queen::Fail does not" do
     enqueue { queen.step(:charge, max_attempts: 2) { raise ScriptJob::Obsolete } }
     assert_equal [[ScriptJob::Obsolete], nil], [replay(2).map(&:class), state]

@@ -22,6 +22,7 @@ module Queen
     def initialize(delivery, lease)
       @delivery = delivery
       @lease = lease
+      @own_attempts = {}
     end
 
     # Like look, but from the steps that were read at once, if they tell.
@@ -57,6 +58,7 @@ module Queen
 
     # Returns "begun", "last_attempt", "saved" or "cancelled".
     def begin_step(name, failure:, **options)
+      @own_attempts[name] = true if options[:max_attempts]
       answer = repeating { query(BEGIN_STEP, name, Codec.generate({ failure:, **options.compact })) }.first["answer"]
       @lease.commits.note(name, failure, saved: true) if answer == "cancelled"
       @cancelled_now ||= answer == "cancelled"
@@ -127,7 +129,9 @@ module Queen
 
     private
 
+    # The end of a step with its own attempts restarts the job's, even if that step is inside another.
     def insert(name, json, pool, **options)
+      options[:reset_attempts] = @own_attempts[name]
       row = repeating(pool) { query(SAVE, name, json, Codec.generate(options.compact), pool:).first }
       @lease.commits.note(name, options[:failure], saved: row["saved"])
       row
