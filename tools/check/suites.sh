@@ -16,7 +16,7 @@ define unit               quick gtest   test       "the parts that need no serve
 define lint               more  lines   lint       "rules of the sources' text"
 define python             more  lines   lint       "linter and type checker of the Python files"
 define javascript         more  lines   npm        "linter of the pages' script and tests"
-define clients_lint       more  lines   gem,npm    "linters and type checkers of the libraries"
+define clients_lint       more  lines   gem,npm    "linters and type checkers of the libraries, and of the guide's code"
 define site               more  lines   site,browser "the manual as a site, in Chromium"
 define symbols            more  lines   build      "what the library exports and needs"
 define clang              more  lines   sanitizers "the extension built by clang++, file by file"
@@ -175,5 +175,6 @@ suite_clients_package() { clients package python celery django node ruby; }
 suite_clients_lint() {
 	for library in python node ruby; do "test/clients/$library.sh" lint || failed=1; done
 	test/conformance/lint.sh || failed=1
+	test/docs/types.sh || failed=1
 	return "$failed"
 }

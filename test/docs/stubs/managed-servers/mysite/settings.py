@@ -1,0 +1,1 @@
+DATABASES: dict[str, dict[str, str]] = {}
