@@ -1,17 +1,19 @@
-"""Places and approves the orders of one application, and brings about the faults as they progress."""
+"""Places, approves and cancels the orders of one application, and brings about the faults as they progress."""
 import contextlib
 import os
 import subprocess
+from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 from languages import ROLE, Application
-from plans import Order
+from payments import Payments
+from plans import STEPS, Order
 from servers import Postgres, until
 from subjects import succeeds
 from trial import Failure
-from verdict import calls_in, judge
+from verdict import Record, calls_in, judge
 
 import psycopg2
 
@@ -19,6 +21,10 @@ MOST_OPEN = 60
 BURST = 25  # more orders than all workers have slots
 AT_GATE = """SELECT pid, application_name FROM pg_locks JOIN pg_stat_activity USING (pid)
     WHERE locktype = 'advisory' AND (classid, objid) = (0, 1) AND NOT granted"""
+
+
+def log_size() -> int:
+    return os.path.getsize(os.environ["QUEEN_SERVER_LOG"])
 
 
 def server_log(start: int = 0) -> str:
@@ -29,8 +35,9 @@ class Day:
     def __init__(self, app: Application, orders: list[Order], server: Postgres, port: int) -> None:
         self.app, self.server, self.port = app, server, port
         self.orders, self.unplaced = {order.id: order for order in orders}, list(orders)
+        self.payments = Payments(orders)
         self.conn: Any = None
-        self.log_start = len(server_log())
+        self.log_start = log_size()
         self.calm_from = 0  # the place in the log after which nothing is killed
 
     # ---- the database, as its superuser ----
@@ -55,21 +62,29 @@ class Day:
         if self.app.runs_in_server:
             self.sql("SELECT queen.grant_handlers(%s)", ROLE)
         self.await_server()
-        self.app.install(self.port)
+        self.app.install(self.port, self.payments.address)
+        self.sql("""SELECT queen.configure(%s, '{"keep_finished": "1 day"}')""", self.app.queue)
+        self.sql(Path(__file__).with_name("cancel.sql").read_text().format(queue=self.app.queue, order=self.app.order))
         for _ in range(2):
             self.app.start_worker()
         self.sql("INSERT INTO orders SELECT unnest(%s)", list(self.orders))
         self.sql(f"BEGIN; SET LOCAL ROLE {ROLE}")
         for order in self.orders.values():
             for step, outcomes in order.troubles.items():
-                if outcomes:
+                if outcomes and (self.app.runs_in_server or step not in ("charge", "refund")):
                     self.sql(f"""CREATE SEQUENCE {step}_{order.id};
-                        INSERT INTO troubles VALUES (%s, %s, %s, '{step}_{order.id}')""", order.id, step, outcomes)
+                        INSERT INTO troubles VALUES (%s, %s, %s, '{step}_{order.id}')""",
+                             order.id, step, [outcome.removeprefix("late ") for outcome in outcomes])
         self.sql("COMMIT")
+        for order in self.orders.values():
+            if order.cancellation:
+                self.sql("INSERT INTO cancellations VALUES (%s, substring(%s, '^in (.*)'))",
+                         order.id, order.cancellation)
 
     def close(self) -> None:
         self.disconnect()
         self.app.remove()
+        self.payments.close()
         subprocess.run(["dropdb", "-p", str(self.server.port), "--force", "app"], check=True)
 
     def wait_for(self, what: str, condition: Callable[[], object]) -> None:
@@ -89,9 +104,21 @@ class Day:
     def place(self, count: int) -> None:
         for _ in range(min(count, len(self.unplaced))):
             order = self.unplaced.pop()
+            if order.cancellation == "before the charge":
+                self.sql("SELECT queen.pause(%s)", self.app.queue)
             self.app.send("place", order.id)
-            if order.moment == "early":
+            if order.cancellation == "before the charge":
+                self.sql("SELECT cancel(%s); SELECT queen.resume(%s)", order.id, self.app.queue)
+            elif order.cancellation == "just after placing":
+                self.cancel(order)
+            elif order.moment == "early":
                 self.approve(order)
+
+    def cancel(self, order: Order) -> None:
+        self.sql("SELECT cancel(%s)", order.id)
+
+    def cancelled(self) -> set[int]:
+        return {order for order, in self.sql("SELECT order_id FROM cancellations WHERE answer LIKE 'cancel%'")}
 
     def approve(self, order: Order) -> None:
         for _ in range(order.sends):
@@ -111,8 +138,17 @@ class Day:
         for _ in range(order.sends - 1):
             self.app.send("place", order.id)
         match order.moment, order.timeouts:
+            case (_, 0) if order.cancellation == "at the first wait":
+                self.cancel(order)
+            case (_, 1) if order.cancellation == "at the second wait":
+                self.cancel(order)
+            case ("first", 0) | ("second", 1) if order.cancellation == "with the approval":
+                order.answers += self.sql("SELECT queen.signal_job(%s, %s, 'approval'), cancel(%s)",
+                                          self.app.queue, job, order.id)[0][:1]
             case ("first", 0) | ("second", 1):
                 self.approve(order)
+                if order.cancellation == "just after the approval":
+                    self.cancel(order)
             case ("between", 0):
                 self.hold_reminder(order, True)
                 self.time_out(order, job)
@@ -124,24 +160,35 @@ class Day:
             case _:
                 self.time_out(order, job)
 
-    def end_backoffs(self) -> None:
+    def end_backoffs(self, jobs: list[str]) -> None:
         """The lock keeps a job from reaching a wait meanwhile, which run_job would time out."""
         self.sql("""SELECT queen.run_job(%s, message_id) FROM (SELECT message_id FROM queen.messages
-            WHERE receipt IS NULL AND delivered_at IS NOT NULL AND visible_at > now() FOR UPDATE SKIP LOCKED) retrying
-            """, self.app.queue)
+            WHERE receipt IS NULL AND delivered_at IS NOT NULL AND visible_at > now() AND message_id = ANY(%s::uuid[])
+            FOR UPDATE SKIP LOCKED) retrying""", self.app.queue, jobs)
 
     def end_leases(self) -> None:
         self.sql("""SELECT queen.change_visibility(message_id, receipt, '1 ms') FROM queen.messages
             WHERE receipt IS NOT NULL AND visible_at > now()""")
 
     def serve(self) -> int:
-        """Returns the number of unfinished orders."""
-        jobs = self.jobs("scheduled, ready, running, retrying, waiting")
-        for order, job, state, _ in jobs:
-            if state == "waiting":
-                self.answer(self.orders[order], job)
-        self.end_backoffs()
-        return len(jobs)
+        """Returns the number of unfinished orders, without those that are parked."""
+        jobs, cancelled = self.jobs("scheduled, ready, running, retrying, waiting"), self.cancelled()
+        parked, to_retry = 0, []
+        for number, job, state, _ in jobs:
+            order = self.orders[number]
+            if state == "waiting" and number not in cancelled:  # nothing but its cancellation may wake a cancelled job
+                order.waited_at = order.waited_at or log_size() - self.log_start
+                if order.parks_after == order.timeouts and self.app.release == "old":
+                    parked += 1
+                else:
+                    self.answer(order, job)
+            elif order.cancellation.startswith("backoff") and number not in cancelled:
+                if state == "retrying":
+                    self.sql("SELECT cancel(%s, 'retrying')", number)
+            else:
+                to_retry.append(job)
+        self.end_backoffs(to_retry)
+        return len(jobs) - parked
 
     def trade(self, leaving: int) -> None:
         """Until only so many orders are left to place."""
@@ -164,8 +211,8 @@ class Day:
         self.serve()
         with contextlib.closing(psycopg2.connect(dbname="app", port=self.server.port)) as gate:
             gate.cursor().execute("SELECT pg_advisory_xact_lock(1)")
-            # An approval could have to wait for a held step.
-            calm = [order for order in self.unplaced if order.moment != "early"][-BURST:]
+            # An approval could have to wait for a held step, and a cancellation could miss its moment.
+            calm = [order for order in self.unplaced if order.moment != "early" and not order.cancellation][-BURST:]
             self.unplaced.sort(key=calm.__contains__)
             self.place(BURST)
             self.wait_for("each worker is in a step", all_are_held)
@@ -177,7 +224,7 @@ class Day:
         self.await_server()
 
     def kill(self, pids: list[int], count: int) -> None:
-        logged = len(server_log())
+        logged = log_size()
         self.app.kill(pids, count)
         if self.app.runs_in_server:
             self.wait_for("the server has restarted", lambda: "ready to accept connections" in server_log(logged))
@@ -207,7 +254,7 @@ class Day:
         self.wait_for("the workers' sessions have ended", lambda: not self.sql("""SELECT pg_terminate_backend(pid)
             FROM pg_stat_activity WHERE usename = %s AND backend_type = 'client backend' AND state <> 'idle'""", ROLE))
         self.end_leases()
-        self.calm_from = len(server_log(self.log_start))
+        self.calm_from = log_size() - self.log_start
         self.app.start_worker()
 
     def deploy(self) -> None:
@@ -222,7 +269,7 @@ class Day:
     # ---- the whole ----
 
     def live(self) -> None:
-        """The deployments come last, so that no kill can excuse a step that they repeat."""
+        """The deployments come last, so that no kill can excuse a step that they repeat. The first adds a step."""
         faults = (self.kill_one, self.crash, self.kill_all, self.deploy, self.deploy)
         for n, fault in enumerate(faults):
             self.trade(leaving=len(self.orders) * (len(faults) - n) // (len(faults) + 1))
@@ -232,9 +279,14 @@ class Day:
 
     def findings(self) -> dict[str, list[str]]:
         events = dict(self.sql("SELECT order_id, array_agg(step ORDER BY id) FROM order_events GROUP BY 1"))
-        calls = calls_in(server_log(self.log_start), self.calm_from)
-        written = [step for steps in events.values() for step in steps]
-        print(f"# {self.app.name}: {written.count('ship')} shipped, {written.count('refund')} refunded,",
-              f"{written.count('remind')} reminded, in {len(calls)} calls of steps", flush=True)
-        return judge(list(self.orders.values()), events, calls, not self.app.runs_in_server) | {
+        calls, cancelled = calls_in(server_log(self.log_start), self.calm_from), self.cancelled()
+        ends = self.jobs("completed, cancelled")
+        written = Counter(step for steps in events.values() for step in steps)
+        print(f"# {self.app.name}:", *(f"{written[step]} {step}," for step in STEPS), f"in {len(calls)} calls;",
+              f"{len(cancelled)} cancelled, {sum(state == 'cancelled' for _, _, state, _ in ends)} in time", flush=True)
+        records = [Record(order, events.get(order.id, []), [call for call in calls if call.order == order.id],
+                          [state for number, _, state, _ in ends if number == order.id], order.id in cancelled,
+                          None if self.app.runs_in_server else [*self.payments.books[order.id].values()])
+                   for order in self.orders.values()]
+        return judge(records) | {
             "no dead letter remains": [f"order {order}: {error}" for order, _, _, error in self.jobs("dead")]}

@@ -1,11 +1,13 @@
 """The guide's pages on steps, and how the code of each is run."""
+import copy
 import os
+import re
 import select
 import shutil
 import signal
 import subprocess
 
-from blocks import blocks_of
+from blocks import Block, blocks_of
 from processes import Process
 from project import BASH, TOP, Project
 from servers import PATIENCE
@@ -20,9 +22,15 @@ RAILS = {"SHOP_DATABASE": "app", "RAILS_ENV": "production",
          "DATABASE_URL": "postgresql:///app?prepared_statements=false",     # for the pooler
          "RUBY_GC_HEAP_INIT_SLOTS": "1000000", "RUBY_GC_MALLOC_LIMIT": "64000000"}  # it starts faster
 
+# The line that asks had_passed, with the block that it opens.
+NEW_STEP = re.compile(r"^( +).*had_?passed.*\n(\1 .*\n)*(\1(}|END IF;)\n)?", re.IGNORECASE | re.MULTILINE)
+
 
 class Application:
-    """A page's code with its shop, in a directory of its own. Its files, workers and senders are the page's."""
+    """A page's code with its shop, in a directory of its own. Its files, workers and senders are the page's.
+
+    The release "old" lacks the step that had_passed guards. Each session's application_name begins with its release.
+    """
 
     runs_in_server = False
 
@@ -33,16 +41,18 @@ class Application:
         self.page = TOP / "docs/guide" / page
         self.workers: dict[str, Process] = {}
         self.started = 0
+        self.release = "old"
         self.sender: Process | None = None
 
-    def install(self, port: int) -> None:
+    def install(self, port: int, payments: str) -> None:
         self.blocks = blocks_of(self.page.read_text("utf-8"))
         suite = self.blocks[0].suites[0]
         if suite == "node":
             need("npm")
         self.project = Project(python=conda_python()) if self.like.name == "django" else Project()
         self.project.install(suite)
-        self.project.variables |= {"PGHOST": "127.0.0.1", "PGPORT": str(port), "PGUSER": ROLE, "PGDATABASE": "app"}
+        self.project.variables |= {"PGHOST": "127.0.0.1", "PGPORT": str(port), "PGUSER": ROLE, "PGDATABASE": "app",
+                                   "PAYMENTS": payments, "no_proxy": "127.0.0.1"}
         if self.like.name == "django":  # a copy can keep its bytecode, which saves a third of each start
             library = shutil.copytree(TOP / "clients/python/src", self.project.scratch / "library")
             self.project.variables |= {"PYTHONPATH": str(library), "PYTHONDONTWRITEBYTECODE": ""}
@@ -51,9 +61,17 @@ class Application:
         shop = next(block for block in self.blocks if block.name == "sh project")
         if (done := self.project.run([*BASH, shop.text])).returncode:
             raise Failure(f"the shop cannot be set up\n{done.stderr}")
+        self.write_files()
+
+    def code_of(self, block: Block) -> str:
+        return NEW_STEP.sub("", block.text) if self.release == "old" else block.text
+
+    def write_files(self) -> None:
         for block in self.blocks:
             if block.path:
-                self.project.write(block)
+                released = copy.copy(block)
+                released.lines = self.code_of(block).splitlines()
+                self.project.write(released)
 
     def spawn(self, name: str, command: str, **streams: int) -> Process:
         return Process([*BASH, command], self.project.env | {"PGAPPNAME": name}, self.project.dir / f"{name}.log",
@@ -62,7 +80,8 @@ class Application:
     def start_worker(self) -> None:
         command = [block for block in self.blocks if block.name == "sh background"][self.command].text.strip()
         self.started += 1
-        self.workers[f"worker{self.started}"] = self.spawn(f"worker{self.started}", command)
+        name = f"{self.release}_worker{self.started}"
+        self.workers[name] = self.spawn(name, command)
 
     def check_running(self) -> None:
         for name, worker in self.workers.items():
@@ -76,6 +95,8 @@ class Application:
 
     def deploy(self) -> list[Process]:
         """Returns the old workers, which have got SIGTERM."""
+        self.release = "new"
+        self.write_files()
         old, self.workers = list(self.workers.values()), {}
         for worker in old:
             self.start_worker()
@@ -116,17 +137,22 @@ class SqlHandler(Application):
     runs_in_server = True
     conn = None
 
-    def install(self, port: int) -> None:
-        super().install(port)
+    def install(self, port: int, payments: str) -> None:
+        super().install(port, payments)
         self.port = port
-        self.deploy()
+        self.run("declare_handler")
+
+    def code_of(self, block: Block) -> str:
+        naming = f"\nBEGIN\n    PERFORM set_config('application_name', '{self.release}', true);\n"
+        return super().code_of(block).replace("\nBEGIN\n", naming, 1)
 
     def run(self, marker: str, order: int = 17) -> str:
         """Runs the page's block that has this text."""
         if not self.conn:
             self.conn = psycopg2.connect(host="127.0.0.1", port=self.port, user=ROLE, dbname="app")
         with self.conn, self.conn.cursor() as cursor:
-            cursor.execute(next(block.text for block in self.blocks if marker in block.text).replace("17", str(order)))
+            block = next(block for block in self.blocks if marker in block.text)
+            cursor.execute(self.code_of(block).replace("17", str(order)))
             return cursor.fetchone()[0]
 
     def start_worker(self) -> None:
@@ -137,6 +163,7 @@ class SqlHandler(Application):
         os.kill(pids[0], signal.SIGKILL)
 
     def deploy(self) -> list[Process]:
+        self.release = "new"
         self.run("declare_handler")
         return []
 

@@ -37,7 +37,7 @@ def passes(day: Day) -> bool:
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seed", default=os.environ.get("SEED") or "1", help="decides which steps fail")
+    parser.add_argument("--seed", default=os.environ.get("SEED") or "1", help="decides failures and cancellations")
     parser.add_argument("--pooled", action="store_true", help="through pgbouncer in transaction mode")
     parser.add_argument("languages", nargs="*", help=f"of {', '.join(LANGUAGES)}")
     arguments = parser.parse_args()

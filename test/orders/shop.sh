@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # shop.sh LANGUAGE: what the guide's pages on steps leave to the application, in database app and the current directory.
 # Its program "send" reads lines such as "place 17" or "approve 17", calls that function of the page, and prints the answer.
+# Charges and refunds call the service at the address PAYMENTS (payments.py). Without that variable, they succeed.
 set -euo pipefail
 here=$(dirname "$0")
 
