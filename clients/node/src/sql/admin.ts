@@ -3,7 +3,8 @@ import { Calls } from './calls';
 import { JOB, toJobInfo } from './job';
 import { cast, named, sql } from './statement';
 
-const WAITS_FOR_TIME = sql`(state <> 'waiting' OR wait_reason IN ('sleep', 'signal') AND wait_until IS NOT NULL)`;
+const WAITS_FOR_TIME = sql`(state <> 'waiting'
+  OR wait_reason IN ('sleep', 'signal', 'cancelling') AND wait_until IS NOT NULL)`;
 
 /** The statements that need the admin right. Only the helpers for tests use them. */
 export class AdminCalls extends Calls {
@@ -19,6 +20,22 @@ export class AdminCalls extends Calls {
         named({ containing: cast(containing, 'jsonb') })}) job
       WHERE message_id IS NOT NULL AND ${onlyForTime ? WAITS_FOR_TIME : sql`true`}`);
     return jobs.map(toJobInfo);
+  }
+
+  /** A later round has a name such as "approval#2". */
+  async openWaits(queue: string): Promise<{ id: string; step: string }[]> {
+    const waits = [];
+    for (const { id, state } of await this.waitingJobs(queue, undefined)) {
+      const steps = state !== 'waiting' ? [] : await this.values(sql`
+        SELECT step AS value FROM queen.list_steps(${queue}, ${id}::uuid, '{"only": "steps"}')
+        WHERE state = 'waiting'`);
+      waits.push(...steps.map((step) => ({ id, step })));
+    }
+    return waits;
+  }
+
+  async cancelJob(queue: string, id: string): Promise<void> {
+    await this.rows(sql`SELECT queen.cancel_job(${queue}, ${id}::uuid)`);
   }
 
   async runJob(queue: string, id: string): Promise<void> {
