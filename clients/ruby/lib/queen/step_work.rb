@@ -10,16 +10,19 @@ module Queen
       @advanced = false
     end
 
-    # Whether a step was saved, and whether queen's attempts count anew since.
+    # Whether a step was saved.
     def advanced? = @advanced
-    def reset? = advanced? && @delivery.attempts_used > 1
 
     # Returns the value as it is stored.
-    def run(name, transaction, &block)
-      work = -> { dump(name, @delivery.in_step(name, &block)) }
+    def run(name, transaction, time_limit, &block)
+      limit = StepLimit.new(@delivery, name, time_limit) if time_limit && @delivery.lease&.news
+      work = -> { dump(name, @delivery.in_step(name) { limit ? limit.watch { block.call } : block.call }) }
       stored = Transactions.stepping { |pool| transaction ? commit(name, pool, &work) : save(name, pool, &work) }
       @advanced = true
       stored
+    rescue StandardError, TimeLimitExceeded => e
+      limit&.check(e)
+      raise
     end
 
     private
@@ -52,7 +55,7 @@ module Queen
     def save(name, pool, &work)
       return Codec.parse(work.call || "null") unless @delivery.lease
 
-      @calls.save(name, pool, &work)
+      @calls.save(name, pool, aside: @guard.aside? || nil, &work)
     rescue ActiveRecord::StatementInvalid => e
       raise unless StepCalls.too_large?(e)
 
