@@ -59,11 +59,11 @@ class Day:
         subprocess.run(["createdb", "-p", str(self.server.port), "-O", ROLE, "app"], check=True)
         self.sql("CREATE EXTENSION queen")
         self.sql("SELECT queen.grant_producer(%s), queen.grant_consumer(%s)", ROLE, ROLE)
+        self.sql("""SELECT queen.create_queue(%s, 'work', '{"keep_finished": "1 day"}')""", self.app.queue)
         if self.app.runs_in_server:
             self.sql("SELECT queen.grant_handlers(%s)", ROLE)
         self.await_server()
         self.app.install(self.port, self.payments.address)
-        self.sql("""SELECT queen.configure(%s, '{"keep_finished": "1 day"}')""", self.app.queue)
         self.sql(Path(__file__).with_name("cancel.sql").read_text().format(queue=self.app.queue, order=self.app.order))
         for _ in range(2):
             self.app.start_worker()

@@ -107,6 +107,9 @@ def stops_when_cancelled(record: Record) -> bool:
 def ends_in_its_state(record: Record) -> bool:
     if not record.is_cancelled or "ship" in record.events:
         return record.states == ["completed"]
+    cancelled_at = max(call.place for call in record.calls if call.step == "cancel")
+    if any(call.step == "refund" and call.place < cancelled_at for call in record.lasting_calls()):
+        return record.states == ["completed"]
     if record.order.timeouts == 2 or record.was_sold_out():     # the refund may have another reason
         return record.states in (["completed"], ["cancelled"])
     return record.states == ["cancelled"]
