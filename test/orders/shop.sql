@@ -4,7 +4,7 @@ CREATE TABLE orders (
 	id int PRIMARY KEY,
 	holds_reminder boolean NOT NULL DEFAULT false	-- its reminder fails meanwhile
 );
-INSERT INTO orders VALUES (17), (18);
+INSERT INTO orders VALUES (17), (18), (19);
 
 CREATE TABLE order_events (id serial, order_id int, step text);
 
