@@ -25,7 +25,9 @@ LACKS = {
 # Each has a queue of its name, in every language that can have it.
 HANDLERS = """commit_in_step step_in_transaction wait_in_step caught_wait polling guard_clause result_types compensation
     three_tries alerting checkout pages branches siblings reminder two_items approval split part long_replay credit
-    credit_in_step settle settle_late webhook forget count_steps place_order place_flow""".split()
+    credit_in_step settle settle_late webhook forget count_steps place_order place_flow
+    no_cleanup cleanup hasty single_charge generated""".split()
+PIECES = "pieces"   # the queue of the generated handlers' children, which the scenario ends
 
 
 class Language(subjects.Subject):
@@ -54,9 +56,10 @@ class Python(Language):
 
 class Django(Language):
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return ([conda_python(), "-B", "-m", "django", "queen_worker", *settings.options()],
+        return ([conda_python(), "-B", "-m", "django", "queen_worker", *settings.options(),
+                 *(f"--queue={queue}" for queue in HANDLERS)],
                 {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}", "DJANGO_SETTINGS_MODULE": "django_shop.settings",
-                 "QUEUES": ",".join(HANDLERS)})
+                 "QUEUES": ",".join([*HANDLERS, PIECES])})
 
     def message(self, handler: str, argument: object) -> object:
         return {"task": f"django_shop.tasks.{handler}", "args": [argument]}

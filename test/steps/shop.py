@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from languages import HANDLERS, LACKS, PROGRAMS
+from languages import HANDLERS, LACKS, PIECES, PROGRAMS
 from trial import EVENTS, HOUR, Failure, Trial
 
 ATTEMPTS = 3
@@ -40,12 +40,14 @@ class Shop(Trial):
 
     def prepare(self) -> None:
         super().prepare()
-        self.sql("SELECT queen.create_queue(name, 'work', %s) FROM unnest(%s) name", json.dumps(JOB_OPTIONS), HANDLERS)
+        self.sql("SELECT queen.create_queue(name, 'work', %s) FROM unnest(%s) name", json.dumps(JOB_OPTIONS),
+                 [*HANDLERS, PIECES])
         self.sql("SELECT queen.configure(%s, %s)", EVENTS,
                  json.dumps({"retry_delay": 0, "max_deliveries": ATTEMPTS, "lease_time": HOUR, "worker_timeout": 0}))
         self.sql(Path(__file__).with_name("shop.sql").read_text("utf-8"))
         if self.lacks("a worker"):
-            self.sql(Path(PROGRAMS, "handlers.sql").read_text("utf-8"))
+            for name in "handlers.sql", "interpreter.sql":
+                self.sql(Path(PROGRAMS, name).read_text("utf-8"))
 
     def enter(self, scenario: str) -> None:
         self.scenario = scenario
@@ -131,7 +133,7 @@ class Shop(Trial):
         def is_there() -> bool:
             is_open = not waits or self.open_waits(job) == set(waits)
             row.update(self.row(job))
-            if row["state"] != state and row["state"] in ("retrying", "dead", "completed"):
+            if row["state"] != state and row["state"] in ("retrying", "dead", "completed", "cancelled"):
                 raise Failure(f"{job.queue} is {row['state']} instead of {state}")
             return is_open and row["state"] == state
         try:
@@ -145,8 +147,11 @@ class Shop(Trial):
         """Ends its wait or its retry's delay, or retries its dead letter."""
         self.sql("SELECT queen.run_job(%s, %s)", job.queue, job.id)
 
-    def finishes(self, job: Job, bookings: list[str], what: str) -> None:
-        self.reaches(job, "completed")
+    def cancel(self, job: Job, force: bool = False) -> str:
+        return self.value("SELECT queen.cancel_job(%s, %s, %s)", job.queue, job.id, force)
+
+    def finishes(self, job: Job, bookings: list[str], what: str, state: str = "completed") -> None:
+        self.reaches(job, state)
         self.check(self.bookings(job.order) == bookings, what, self.bookings(job.order))
 
     def is_refused(self, job: Job, what: str) -> None:

@@ -43,3 +43,17 @@ BEGIN
 END $$;
 CREATE CONSTRAINT TRIGGER veto AFTER INSERT ON bookings INITIALLY DEFERRED
     FOR EACH ROW WHEN (NEW.what = 'settle') EXECUTE FUNCTION veto();
+
+-- A generated handler reads its statements here, and what its steps' work is to answer in this turn.
+CREATE TABLE worlds ("order" text PRIMARY KEY, world jsonb);
+GRANT SELECT ON worlds TO worker;
+
+CREATE FUNCTION world_of("order" text) RETURNS text RETURN (SELECT world::text FROM worlds w WHERE w."order" = $1);
+
+CREATE FUNCTION cancel_generated(id text) RETURNS text LANGUAGE sql AS $$ SELECT queen.cancel_job('generated', id::uuid) $$;
+
+CREATE FUNCTION report_run("order" text, run text) RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE LOG 'run of % %', $1, $2;
+    RETURN NULL;
+END $$;

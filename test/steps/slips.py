@@ -4,6 +4,7 @@ import json
 import subprocess
 
 from declaring import await_health, start_with_health
+from generated import generated
 from languages import PROGRAMS
 from shop import ATTEMPTS, Job, Shop
 from trial import EVENTS, GROUP, HOUR, SESSIONS, needs
@@ -315,6 +316,85 @@ def long_replay(t: Shop) -> None:
             f"{STEPS} steps with {WAITS} waits take a call for each step, and a few for each wait", calls)
 
 
+# ---- a step has limits of its own ----
+
+def step_time_limit(t: Shop) -> None:
+    order = t.new_order()
+    with t.holding(order, "charge"):
+        error = t.reaches(t.start("hasty", order), "retrying")["last_error"]
+    t.check("charge" in error, "a step's time limit fails the attempt, with an error that names the step", error)
+
+
+def single_attempt(t: Shop) -> None:
+    order = t.new_order()
+    with t.holding(order, "charge"):
+        job = t.start("single_charge", order)
+        t.reach_service(order, "charge")
+        if t.lacks("a worker"):
+            t.sql("SELECT pg_terminate_backend(pid) FROM pg_locks WHERE relation = 'bookings'::regclass"
+                  " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())")
+        else:
+            t.crash()
+            t.work()
+    t.wait_for("the job has ended", lambda: t.row(job)["state"] in ("dead", "completed")
+               or t.row(job)["state"] == "retrying" and t.run_now(job))
+    found = t.row(job)["state"], len(t.calls(order, "charge")), t.bookings(order)
+    t.check(found == ("dead", 1, []), "a step with one attempt is not repeated after a kill", found)
+
+
+# ---- a cancelled job cleans up ----
+
+def forced_cancellation(t: Shop) -> None:
+    job = t.start("cleanup")
+    t.reaches(job, "waiting", "approval")
+    t.cancel(job, force=True)
+    t.finishes(job, ["charge"], "force skips the cleanup", "cancelled")
+    job = t.start("cleanup", failing=("refund",))
+    t.reaches(job, "waiting", "approval")
+    t.cancel(job)
+    t.reaches(job, "retrying")
+    t.cancel(job, force=True)
+    t.finishes(job, ["charge"], "it also ends a cleanup that keeps failing", "cancelled")
+
+
+def cancelled_in_step(t: Shop) -> None:
+    for step in "charge", "refund":
+        order = t.new_order()
+        with t.holding(order, step):
+            job = t.start("cleanup", order)
+            if step == "refund":
+                t.reaches(job, "waiting", "approval")
+                t.cancel(job)
+            t.reach_service(order, step)
+            t.cancel(job)
+            t.reaches(t.start("checkout"), "completed")     # the worker has had the chance to hear of it
+        t.finishes(job, ["charge", "refund"], f"a cancellation lets the {step} finish and be saved", "cancelled")
+        t.check(len(t.calls(order, step)) == 1, "the step is not repeated", t.calls(order, step))
+
+
+def cancelled_dead_letter(t: Shop) -> None:
+    job = t.start("cleanup", failing=("ship",))
+    t.reaches(job, "waiting", "approval")
+    t.signal(job, "approval")
+    for _ in range(ATTEMPTS - 1):
+        t.reaches(job, "retrying")
+        t.run_now(job)
+    t.reaches(job, "dead")
+    t.outages(job.order)
+    t.cancel(job)
+    t.wait_for("the job is revived", lambda: t.row(job)["state"] != "dead")
+    t.finishes(job, ["charge", "refund"], "a dead letter that is cancelled cleans up", "cancelled")
+
+
+def uncaught_cancellation(t: Shop) -> None:
+    job = t.start("no_cleanup")
+    t.reaches(job, "waiting", "approval")
+    t.cancel(job)
+    t.finishes(job, ["charge"], "a cancellation that the code does not catch ends the job as cancelled", "cancelled")
+    t.reaches(t.start("checkout"), "completed")
+    t.check(not t.row(job)["last_error"] and "Cancelled" not in t.log(), "it is no error", (t.row(job), t.log()))
+
+
 # ---- each wait gets its signal ----
 
 @needs("waits side by side")
@@ -443,11 +523,13 @@ def named_group(t: Shop) -> None:
     t.say("ok", "a consumer creates the group that it names, although the log has another")
 
 
-# The last two replace the worker, and the very last delivers old events again.
+# Those from single_attempt on replace the worker, and named_group delivers old events again.
+# generated makes the server's log long, which the others search.
 SCENARIOS = {scenario.__name__: scenario for scenario in (
     commit_in_step, step_in_transaction, job_transaction, event_transaction, step_in_job_transaction, step_keys,
     late_completion, failed_commit, wait_in_step, caught_wait, polling, guard_clause,
     result_types, caught_failure, repeated_failure, uncaught_failure, escaped_failure,
     several_waits, waiting_again, kept_signal, signal_by_key, missed_signal, plain_signal, renamed_signal,
-    duplicate_flow, retried_child, no_children, long_list, progress, no_progress, failing_sibling, stop, long_replay,
-    named_group)}
+    duplicate_flow, retried_child, no_children, long_list, progress, no_progress, failing_sibling,
+    forced_cancellation, cancelled_in_step, cancelled_dead_letter, uncaught_cancellation, step_time_limit,
+    single_attempt, stop, long_replay, named_group, generated)}

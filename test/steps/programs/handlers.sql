@@ -95,6 +95,36 @@ EXCEPTION WHEN SQLSTATE 'SH001' THEN
     IF cool_off(job) = 'timed_out' THEN RAISE; END IF;
 END $$;
 
+CREATE FUNCTION act_with(job queen.delivery, what text, options jsonb) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    answer text := queen.begin_step(job.message_id, job.receipt, what, options);
+BEGIN
+    IF answer IN ('begun', 'last_attempt') THEN PERFORM act(job, what); END IF;
+    RETURN answer;
+END $$;
+
+-- Returns whether it has met a cancellation.
+CREATE FUNCTION handlers.no_cleanup(job queen.delivery) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    cancellable jsonb := '{"cancellable": true}';
+    answer text := act_with(job, 'charge', cancellable);
+BEGIN
+    IF answer IN ('begun', 'saved') THEN
+        answer := (queen.await_step(job.message_id, job.receipt, 'approval', NULL, cancellable)).outcome;
+    END IF;
+    IF answer = 'signalled' THEN answer := act_with(job, 'ship', cancellable); END IF;
+    RETURN answer = 'cancelled';
+END $$;
+
+CREATE FUNCTION handlers.cleanup(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF handlers.no_cleanup(job) THEN PERFORM act(job, 'refund'); END IF;
+END $$;
+
+CREATE FUNCTION handlers.hasty(job queen.delivery) RETURNS text RETURN act_with(job, 'charge', '{"time_limit": "200 ms"}');
+
+CREATE FUNCTION handlers.single_charge(job queen.delivery) RETURNS text RETURN act_with(job, 'charge', '{"max_attempts": 1}');
+
 -- An error rolls back the whole call, so each page gets a call of its own.
 CREATE FUNCTION handlers.pages(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN

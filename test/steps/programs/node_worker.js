@@ -1,7 +1,8 @@
 // The shop's handlers, with node-postgres.
 const { inspect } = require('node:util');
 const { Pool } = require('pg');
-const { Queen, Worker } = require('pg-queen');
+const { Cancelled, Queen, Worker } = require('pg-queen');
+const interpret = require('./interpreter');
 
 const pool = new Pool();
 const queen = new Queen(pool);
@@ -24,7 +25,8 @@ async function act(job, what, client) {
   await call(job.message, what, job.stepKey());
 }
 
-const perform = (job, what, name = what) => job.transaction(name, (client) => act(job, what, client), { using: pool });
+const perform = (job, what, name = what, options = {}) => (
+  job.transaction(name, (client) => act(job, what, client), { using: pool, ...options }));
 
 async function pay(order, what, client) {
   await client.query('BEGIN');
@@ -136,6 +138,25 @@ worker.work('alerting', async (job) => {
   }
 });
 
+const fulfil = (job) => job.cancellable(async () => {
+  await perform(job, 'charge');
+  await job.waitForSignal('approval');
+  await perform(job, 'ship');
+});
+worker.work('no_cleanup', fulfil);
+
+worker.work('cleanup', async (job) => {
+  try {
+    await fulfil(job);
+  } catch (error) {
+    if (!(error instanceof Cancelled)) throw error;
+    await perform(job, 'refund');
+  }
+});
+
+worker.work('hasty', (job) => perform(job, 'charge', 'charge', { timeLimit: 200 }));
+worker.work('single_charge', (job) => perform(job, 'charge', 'charge', { maxAttempts: 1 }));
+
 worker.work('pages', async (job) => {
   for (let page = 0; page < 6; page++) await perform(job, `page ${page}`);
 });
@@ -215,5 +236,6 @@ worker.work('place_flow', ({ message }) => queen.enqueueFlow([
   { queue: 'part', message, name: 'part' },
   { queue: 'checkout', message, needs: ['part'], dedupKey: message },
 ]));
+worker.work('generated', (job) => interpret(job, pool));
 
 module.exports = worker;

@@ -13,6 +13,7 @@ from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
 import pg_queen.aio
+from interpreter import AsyncInterpreter
 from pg_queen import NewJob
 
 app = pg_queen.App()
@@ -47,8 +48,8 @@ async def act(job, what, session):
     await call(job.message, what, str(job.step_key()))
 
 
-async def perform(job, what, name=None):
-    await job.transaction_async(name or what, partial(act, job, what), using=Session)
+async def perform(job, what, name=None, **options):
+    await job.transaction_async(name or what, partial(act, job, what), using=Session, **options)
 
 
 async def pay(order, what, session):
@@ -168,6 +169,32 @@ async def alerting(job):
         raise
 
 
+@app.work("no_cleanup")
+async def no_cleanup(job):
+    with job.cancellable():
+        await perform(job, "charge")
+        await job.wait_for_signal_async("approval")
+        await perform(job, "ship")
+
+
+@app.work("cleanup")
+async def cleanup(job):
+    try:
+        await no_cleanup(job)
+    except pg_queen.Cancelled:
+        await perform(job, "refund")
+
+
+@app.work("hasty")
+async def hasty(job):
+    await perform(job, "charge", time_limit=0.2)
+
+
+@app.work("single_charge")
+async def single_charge(job):
+    await perform(job, "charge", max_attempts=1)
+
+
 @app.work("pages")
 async def pages(job):
     for page in range(6):
@@ -285,3 +312,19 @@ async def place_flow(job, session):
     await pg_queen.aio.enqueue_flow(session, [
         NewJob(job.message, queue="part", name="part"),
         NewJob(job.message, queue="checkout", needs=["part"], dedup_key=job.message)])
+
+
+class Generated(AsyncInterpreter):
+    async def query(self, function, *arguments, session=()):
+        async with contextlib.nullcontext(*session) if session else Session.begin() as db:
+            return await db.scalar(select(getattr(func, function)(*arguments)))
+
+    async def step(self, name, is_atomic, **options):
+        if is_atomic:
+            return await self.job.transaction_async(name, partial(self.work, name, True), using=Session, **options)
+        return await self.job.step_async(name, partial(self.work, name, False), **options)
+
+
+@app.work("generated")
+async def generated(job):
+    await Generated(job, job.message).handle()

@@ -12,6 +12,7 @@ from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import sessionmaker
 
 import pg_queen
+from interpreter import Interpreter, finish
 from pg_queen import NewJob
 
 app = pg_queen.App()
@@ -46,8 +47,8 @@ def act(job, what, session):
     call(job.message, what, str(job.step_key()))
 
 
-def perform(job, what, name=None):
-    job.transaction(name or what, partial(act, job, what), using=Session)
+def perform(job, what, name=None, **options):
+    job.transaction(name or what, partial(act, job, what), using=Session, **options)
 
 
 def pay(order, what, session):
@@ -167,6 +168,32 @@ def alerting(job):
         raise
 
 
+@app.work("no_cleanup")
+def no_cleanup(job):
+    with job.cancellable():
+        perform(job, "charge")
+        job.wait_for_signal("approval")
+        perform(job, "ship")
+
+
+@app.work("cleanup")
+def cleanup(job):
+    try:
+        no_cleanup(job)
+    except pg_queen.Cancelled:
+        perform(job, "refund")
+
+
+@app.work("hasty")
+def hasty(job):
+    perform(job, "charge", time_limit=0.2)
+
+
+@app.work("single_charge")
+def single_charge(job):
+    perform(job, "charge", max_attempts=1)
+
+
 @app.work("pages")
 def pages(job):
     for page in range(6):
@@ -253,3 +280,17 @@ def place_order(job, session):
 def place_flow(job, session):
     pg_queen.enqueue_flow(session, [NewJob(job.message, queue="part", name="part"),
                                     NewJob(job.message, queue="checkout", needs=["part"], dedup_key=job.message)])
+
+
+class Generated(Interpreter):
+    async def query(self, function, *arguments, session=()):
+        with contextlib.nullcontext(*session) if session else Session.begin() as db:
+            return db.scalar(select(getattr(func, function)(*arguments)))
+
+    async def step(self, name, is_atomic, **options):
+        if is_atomic:
+            return self.job.transaction(name, lambda db: finish(self.work(name, True, db)), using=Session, **options)
+        return self.job.step(name, lambda: finish(self.work(name, False)), **options)
+
+
+app.work("generated")(lambda job: finish(Generated(job, job.message).handle()))

@@ -28,8 +28,8 @@ module Shop
   def call(order, service, detail = nil) = up?(order, service, detail) || raise(Unavailable, "#{service} is down")
   def book(order, what) = query("SELECT book(?, ?)::text", order, what)
 
-  def act(order, what, name = what)
-    queen.step(name) do
+  def act(order, what, name = what, **options)
+    queen.step(name, **options) do
       book(order, what)
       call(order, what, queen.step_key)
     end
@@ -168,6 +168,32 @@ class AlertingJob < ApplicationJob
   end
 end
 
+class NoCleanupJob < ApplicationJob
+  def perform(order)
+    queen.cancellable do
+      act(order, "charge")
+      queen.wait_for(:approval)
+      act(order, "ship")
+    end
+  end
+end
+
+class CleanupJob < NoCleanupJob
+  def perform(order)
+    super
+  rescue Queen::Cancelled
+    act(order, "refund")
+  end
+end
+
+class HastyJob < ApplicationJob
+  def perform(order) = act(order, "charge", time_limit: 0.2)
+end
+
+class SingleChargeJob < ApplicationJob
+  def perform(order) = act(order, "charge", max_attempts: 1)
+end
+
 class PagesJob < ApplicationJob
   def perform(order) = 6.times { |page| act(order, "page #{page}") }
 end
@@ -270,5 +296,7 @@ class PlaceFlowJob < ApplicationJob
   end
 end
 # rubocop:enable Style/Documentation
+
+require_relative "interpreter"
 
 exit Queen::CLI.start(ARGV)

@@ -9,7 +9,8 @@ import uuid
 from django.db import IntegrityError, connection, transaction
 from django.tasks import task
 
-from pg_queen import Fail, Lost, NoSuchJob, forget_failure
+from interpreter import Interpreter, finish
+from pg_queen import Cancelled, Fail, Lost, NoSuchJob, forget_failure
 from pg_queen.django import current_job, enqueue_flow, exactly_once, list_steps, new_job, signal_by_key, signal_job
 
 DAY = 86400
@@ -38,12 +39,12 @@ def book(order, what):
     query("SELECT book(%s, %s)", order, what)
 
 
-def perform(order, what, name=None):
+def perform(order, what, name=None, **options):
     def act():
         book(order, what)
         call(order, what, str(current_job().step_key()))
 
-    current_job().step(name or what, act)
+    current_job().step(name or what, act, **options)
 
 
 def pay(order, what):
@@ -165,6 +166,32 @@ def alerting(order):
 
 
 @task
+def no_cleanup(order):
+    with current_job().cancellable():
+        perform(order, "charge")
+        current_job().wait_for_signal("approval")
+        perform(order, "ship")
+
+
+@task
+def cleanup(order):
+    try:
+        no_cleanup.call(order)
+    except Cancelled:
+        perform(order, "refund")
+
+
+@task
+def hasty(order):
+    perform(order, "charge", time_limit=0.2)
+
+
+@task
+def single_charge(order):
+    perform(order, "charge", max_attempts=1)
+
+
+@task
 def pages(order):
     for page in range(6):
         perform(order, f"page {page}")
@@ -261,3 +288,24 @@ def place_order(order):
 def place_flow(order):
     enqueue_flow([new_job(part, [order], name="part"),
                   new_job(checkout.using(dedup_key=order), [order], needs=["part"])])
+
+
+@task(queue_name="pieces")
+def piece():
+    """No worker serves its queue."""
+
+
+class Generated(Interpreter):
+    async def query(self, function, *arguments, session=()):
+        return query(f"SELECT {function}({', '.join(['%s'] * len(arguments))})", *arguments)[0]
+
+    async def step(self, name, is_atomic, **options):
+        return self.job.step(name, lambda: finish(self.work(name, is_atomic)), transaction=is_atomic, **options)
+
+    def new_child(self):
+        return new_job(piece)
+
+
+@task
+def generated(order):
+    finish(Generated(current_job(), order).handle())

@@ -1,0 +1,307 @@
+"""Says what a generated handler must see. It runs the handler once from top to bottom, and knows nothing of replays.
+
+On its way, it draws what happens to the job, and notes that as a list of turns.
+"""
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any, NoReturn
+
+from generator import Statement
+from shop import ATTEMPTS
+
+Event = tuple[Any, ...]     # the name of a method of generated.Play, and its arguments
+DECLINED = 402
+
+
+@dataclass
+class Turn:
+    """The events wake the job. It runs once, and comes to rest."""
+    deployed: bool
+    events: list[Event] = field(default_factory=list)
+    answers: dict[str, list[dict[str, Any]]] = field(default_factory=dict)     # for each call of a step's work
+    stop: int | None = None         # the handler postpones the job once it has seen so much
+    seen: list[Any] | None = None   # None if the handler need not run
+    state: str = ""
+    error: str = ""                 # a part of the dead letter's
+
+
+class End(Exception):
+    """The job has no further turn."""
+
+
+class Return(Exception):
+    pass
+
+
+class Cancelled(Exception):
+    pass
+
+
+class Model:
+    def __init__(self, handler: list[Statement], random: Random, rolls_back: bool) -> None:
+        """With rolls_back, an error that escapes undoes the whole run, as in a SQL handler."""
+        self.random, self.rolls_back = random, rolls_back
+        self.stops = random.choice([1, 1, 0.5, 0.2])    # without a stop, a run does several new things in a row
+        self.turns = [Turn(deployed=self.chance(0.2))]
+        self.seen: list[Any] = []
+        self.bookings: list[str] = []
+        self.late: list[Event] = []             # for the next stop
+        self.early: dict[str, int] = {}         # the first turn in which a signal of that name is for the next wait
+        self.failed_attempts = 0
+        self.has_saved_step = False             # in this turn
+        self.is_failure_unsaved = False
+        self.is_gate_open = False               # the server knows of no call after the last gate
+        self.blocks = 0
+        self.has_asked: bool | None = False     # for cleanup; None if either would be right
+        self.is_cancelled = self.has_met_cancellation = False
+        self.other_way = ""                     # the error of a replay that cannot see what this run saw
+        try:
+            try:
+                self.run(handler)
+            except (Return, Cancelled):
+                pass
+            self.end("cancelled" if self.is_cancelled else "completed")
+        except End:
+            pass
+
+    @property
+    def turn(self) -> Turn:
+        return self.turns[-1]
+
+    def chance(self, probability: float) -> bool:
+        return self.random.random() < probability
+
+    def run(self, statements: list[Statement]) -> None:
+        for statement in statements:
+            getattr(self, "op_" + statement["op"].replace(" ", "_"))(statement)
+
+    # ---- between two runs ----
+
+    def end(self, state: str, error: str = "") -> NoReturn:
+        self.turn.state, self.turn.error, self.turn.seen = state, error, list(self.seen)
+        raise End
+
+    def rest(self, state: str) -> None:
+        """Ends the turn, and begins the next."""
+        self.turn.state, self.turn.seen = state, list(self.seen)
+        is_undone = self.rolls_back and state == "retrying"
+        if self.has_saved_step and not is_undone:
+            self.failed_attempts, self.has_saved_step = 0, False
+        self.failed_attempts += state == "retrying"
+        self.turns.append(Turn(self.turn.deployed or (not (self.is_gate_open or is_undone) and self.chance(0.25))))
+        if self.other_way and not is_undone:
+            self.turn.events.append(("nudge",) if state == "waiting" else ("run",))
+            self.turn.state, self.turn.error = "dead", self.other_way
+            raise End
+
+    def stop(self) -> None:
+        self.turn.stop = len(self.seen)
+        self.resume("scheduled")
+
+    def resume(self, state: str, may_cancel: bool = True) -> None:
+        self.rest(state)
+        self.turn.events += self.late
+        self.late = []
+        if may_cancel:
+            self.may_cancel()
+        self.turn.events.append(("run",))
+
+    def see(self, *what: object) -> None:
+        self.seen.append(list(what))
+        self.is_gate_open = False
+        if self.chance(self.stops):
+            self.stop()
+
+    def may_cancel(self) -> bool:
+        if self.is_cancelled or self.has_asked is None or not self.chance(0.2 if self.has_asked else 0.01):
+            return False
+        self.is_cancelled = True
+        self.turn.events.append(("cancel",))
+        if not self.has_asked:
+            self.turn.state = "cancelled"
+            raise End
+        return True
+
+    # ---- steps ----
+
+    @property
+    def is_cancellable(self) -> bool:
+        return self.blocks > 0 and not self.has_met_cancellation
+
+    def begin(self) -> None:
+        """A new step or an unfinished wait."""
+        self.is_failure_unsaved = False
+        if self.is_cancellable:
+            self.has_asked = True
+            if self.is_cancelled:
+                self.has_met_cancellation = True
+                raise Cancelled
+
+    def answer(self, name: str, cancels: bool = False, **answer: object) -> None:
+        self.turn.answers.setdefault(name, []).append(answer | ({"cancels": True} if cancels else {}))
+
+    def succeed(self, name: str, cancels: bool = False) -> object:
+        value = self.random.choice([f"turn {len(self.turns)}"] * 4 + [None, False, 0, {"list": [1, "two"]}])
+        self.answer(name, cancels, value=value)
+        self.bookings.append(name)
+        self.has_saved_step = True
+        if not self.rolls_back:
+            self.failed_attempts = 0
+        return value
+
+    def fail_attempt(self, name: str, status: int | None) -> None:
+        self.answer(name, error=status or "outage")
+        if not self.rolls_back:
+            return self.resume("retrying")
+        undone = {step: answers for step, answers in self.turn.answers.items() if step != name}
+        self.resume("retrying", may_cancel=False)
+        self.turn.answers = undone
+
+    def have_trouble(self, step: Statement, follows_failure: bool) -> None:
+        """The run may end before the step or its failure is saved, and so the step runs again."""
+        name, trouble = step["name"], self.random.choice(["outage", "postponement", "stop", None, None, None, None])
+        if trouble == "outage" and self.failed_attempts + 1 < ATTEMPTS:
+            self.fail_attempt(name, None)
+        elif trouble == "postponement" and not self.rolls_back:
+            self.answer(name, error="postponement")
+            self.resume("scheduled")
+        elif (trouble == "stop" and step["branches"] and step["tries"] == 1
+              and not (follows_failure and self.rolls_back)):
+            self.answer(name, error=DECLINED)
+            self.seen.append([name, "failed", "402"])
+            self.turn.stop = len(self.seen)
+            try:
+                self.resume("scheduled")
+            finally:
+                self.seen.pop()
+
+    def op_step(self, step: Statement) -> None:
+        name, follows_failure = step["name"], self.is_failure_unsaved
+        self.is_gate_open &= self.rolls_back or not follows_failure     # a saved failure names the next call
+        self.begin()
+        fails = self.chance(0.8 if step["branches"] else 0.05 if step["attempts"] else 0)
+        if step["attempts"]:
+            for _ in range(step["attempts"] - 1 if fails else self.random.randrange(step["attempts"])):
+                self.fail_attempt(name, DECLINED)
+                self.begin()
+        else:
+            self.have_trouble(step, follows_failure)
+        for _ in range(step["tries"]):
+            self.begin()
+            # The work itself cancels the job, as anybody could while it runs.
+            cancels = bool(self.has_asked and not (self.is_cancelled or step["atomic"] or self.rolls_back)
+                           and (step["branches"] or not fails) and self.chance(0.15))
+            self.is_cancelled |= cancels
+            if not fails:
+                return self.see(name, self.succeed(name, cancels))
+            status = self.random.choice([DECLINED, DECLINED, 409])
+            self.answer(name, cancels, error=status)
+            fails = self.chance(0.6)
+        if not step["branches"]:
+            self.end("dead", "declined")
+        self.compensate(step, status)
+
+    def compensate(self, step: Statement, status: int) -> None:
+        self.seen.append([step["name"], "failed", "402" if status == DECLINED else "other"])
+        self.is_failure_unsaved, self.is_gate_open = True, False
+        if step["attempts"] and not self.rolls_back:
+            self.failed_attempts = 0    # they were the step's own
+        way, other = step["branches"]["402"], step["branches"]["other"]
+        if status == DECLINED and step["hidden"] and not self.other_way:
+            instead = f'"{other[0]["name"]}"' if "name" in other[0] else "its end"
+            self.other_way = (f'after the failure of step "{step["name"]}", an earlier run went on to '
+                              f'"{way[0]["name"]}", but this one to {instead}')
+        self.run(way if status == DECLINED else other)
+
+    def op_side_by_side(self, statement: Statement) -> None:
+        self.begin()
+        values = []
+        for name in statement["names"]:
+            if self.chance(0.5):
+                self.answer(name, error=DECLINED)
+                name = f"instead of {name}"
+            values.append([name, self.succeed(name)])
+        self.see(*values)
+
+    # ---- waits ----
+
+    def wait(self) -> None:
+        """Afterwards, the caller adds the events that end the wait."""
+        self.begin()
+        self.is_gate_open = False
+        while True:
+            self.rest("waiting")
+            if self.may_cancel() and self.is_cancellable:
+                self.begin()
+            if not (self.turn.events or self.chance(self.stops / 3)):
+                return
+            self.turn.events.append(("nudge",))
+
+    def op_sleep(self, sleep: Statement) -> None:
+        self.wait()
+        self.turn.events.append(("run",))
+        self.see(sleep["name"])
+
+    def op_signal(self, signal: Statement) -> None:
+        name, value = signal["name"], f"signal {len(self.seen)}"
+        self.late = [event for event in self.late if event[:2] != ("signal", name)]    # this wait would get it
+        # In any other turn, a signal could wake the job ahead of the turn's own events.
+        turns = [n for n in range(self.early.get(name, 0), len(self.turns))
+                 if n == 0 or ("run",) in self.turns[n].events]
+        if turns and self.chance(0.4):
+            answer = "kept" if name in self.early else "signalled"
+            self.early[name] = self.random.choice(turns)
+            self.turns[self.early[name]].events.append(("signal", name, value, answer))
+            self.is_failure_unsaved = False
+            if self.is_cancellable and not self.has_asked:
+                self.has_asked = None
+            return self.see(name, value)
+        try:
+            self.wait()
+        finally:
+            self.early[name] = len(self.turns)
+        if self.chance(0.5):
+            self.turn.events.append(("signal", name, value, "signalled"))
+            self.may_cancel()
+            return self.see(name, value)
+        self.turn.events.append(("run",))
+        self.late += [("signal", name, "late", "too_late")] * self.chance(0.6)
+        self.see(name, None)
+
+    def op_children(self, children: Statement) -> None:
+        self.wait()
+        name = children["name"]
+        states = self.random.choices(["completed", "dead", "unfinished"], [2, 1, 2], k=children["count"])
+        self.turn.events += [("end_child", name, n, state) for n, state in enumerate(states) if state != "unfinished"]
+        if "unfinished" in states or ("dead" in states and children["on_failure"] == "wait"):
+            self.turn.events += [("settle",), ("run",)]
+        for n, state in enumerate(states):
+            if state != "completed":
+                self.late += [("retry_child", name, n)] * (state == "dead")
+                self.late += [("end_child", name, n, self.random.choice(["completed", "dead"])), ("settle",)]
+        self.see(name, [[state, f"child {n}" if state == "completed" else None] for n, state in enumerate(states)])
+
+    # ---- the other statements ----
+
+    def op_gate(self, gate: Statement) -> None:
+        has_passed = not self.turn.deployed
+        self.seen.append([gate["name"], has_passed])
+        self.is_gate_open |= has_passed
+        self.run(gate["old" if has_passed else "new"])
+
+    def op_cancellable(self, block: Statement) -> None:
+        self.blocks += 1
+        try:
+            self.run(block["body"])
+        finally:
+            self.blocks -= 1
+
+    def op_try(self, statement: Statement) -> None:
+        try:
+            self.run(statement["body"])
+        except Cancelled:
+            self.see(statement["name"], "cancelled")
+            self.run(statement["cleanup"])
+
+    def op_return(self, statement: Statement) -> None:
+        raise Return
