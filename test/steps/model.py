@@ -60,7 +60,7 @@ class Model:
                 self.run(handler)
             except (Return, Cancelled):
                 pass
-            self.end("cancelled" if self.is_cancelled else "completed")
+            self.end("cancelled" if self.has_met_cancellation else "completed")
         except End:
             pass
 

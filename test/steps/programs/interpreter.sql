@@ -1,12 +1,13 @@
 -- Runs a generated handler. Each function takes the state of the run, and returns it changed.
 CREATE TYPE run AS (
     job queen.delivery, world jsonb, seen jsonb, ran text[], waits text[],
-    blocks integer, has_met_cancellation boolean,
+    blocks integer, has_met_cancellation boolean, has_reported boolean,
     leaving text    -- 'return' or 'cancelled'; an exception would undo the steps
 );
 
 CREATE FUNCTION report(r run) RETURNS text
-RETURN report_run((r).job.message ->> 0, jsonb_build_object('turn', r.world -> 'turn', 'seen', r.seen, 'ran', r.ran)::text);
+RETURN CASE WHEN NOT r.has_reported THEN
+    report_run((r).job.message ->> 0, jsonb_build_object('turn', r.world -> 'turn', 'seen', r.seen, 'ran', r.ran)::text) END;
 
 CREATE FUNCTION is_cancellable(r run) RETURNS boolean RETURN r.blocks > 0 AND NOT r.has_met_cancellation;
 
@@ -56,10 +57,12 @@ BEGIN
         END IF;
         value := (queen.await_step(job.message_id, job.receipt, name, NULL, '{"wait": false}')).result;
     EXCEPTION WHEN check_violation THEN
-        IF it -> 'branches' = 'null' OR (options ? 'max_attempts' AND begun = 'begun') THEN
+        -- Before the last attempt, the server must fail the call although this catches the error.
+        IF it -> 'branches' = 'null' OR (is_new AND options ? 'max_attempts' AND begun = 'begun') THEN
             PERFORM report(r);
-            RAISE;
+            r.has_reported := true;
         END IF;
+        IF it -> 'branches' = 'null' THEN RAISE; END IF;
         IF it -> 'hidden' <> 'true' THEN GET STACKED DIAGNOSTICS status = CONSTRAINT_NAME; END IF;
         status := CASE status WHEN '402' THEN status ELSE 'other' END;
     END;
@@ -84,7 +87,7 @@ DECLARE
     results jsonb := '[]';
 BEGIN
     FOR name IN SELECT jsonb_array_elements_text(it -> 'names') LOOP
-        LOOP
+        FOR n IN 1..2 LOOP
             tried := try_step(r, jsonb_build_object('name', name, 'atomic', true, 'hidden', false));
             r := tried.r;
             EXIT WHEN tried.status IS NULL;
@@ -153,7 +156,7 @@ CREATE FUNCTION handlers.generated(job queen.delivery) RETURNS void LANGUAGE plp
 DECLARE
     world jsonb := world_of(job.message ->> 0);
 BEGIN
-    PERFORM report(interpret((job, world, '[]', '{}', '{}', 0, false, NULL)::run, world -> 'handler'));
+    PERFORM report(interpret((job, world, '[]', '{}', '{}', 0, false, false, NULL)::run, world -> 'handler'));
 END $$;
 
 SELECT queen.declare_handler('generated', 'handlers.generated(queen.delivery)', options => '{"role": "worker"}');
