@@ -67,17 +67,19 @@ class Play:
         finally:
             self.t.sql("COMMIT")
 
+    @property
+    def expected_runs(self) -> int:
+        return 1 + (self.turn.cancels_wait and self.t.lacks("waits within a run"))
+
     def judge_turn(self, state: str, error: str | None, runs: list[dict[str, Any]]) -> None:
         turn = self.turn
-        work = sorted(name for name, answers in turn.answers.items() for _ in answers)
-        is_rolled_back = self.model.rolls_back and turn.state in ("retrying", "dead")
+        if self.model.rolls_back and turn.state in ("retrying", "dead"):
+            runs = runs[-1:]    # the server may repeat a failed call in a new session
         if turn.seen is not None:
-            # The server may repeat a failed call in a new session.
-            self.expect("the number of runs", min(len(runs), 1) if is_rolled_back else len(runs), 1)
-            for run in runs:
-                self.expect("what the run has seen", run["seen"], turn.seen)
-        for run in runs:
-            self.expect("the work that the run has done", sorted(run["ran"]), work)
+            self.expect("the number of runs", len(runs), self.expected_runs)
+            self.expect("what the run has seen", runs[-1]["seen"], turn.seen)
+        self.expect("the work that was done", sorted(name for run in runs for name in run["ran"]),
+                    sorted(name for name, answers in turn.answers.items() for _ in answers))
         self.expect("the job's state", state, turn.state)
         if turn.error not in (error or ""):
             self.expect("the dead letter's error", error, turn.error)
@@ -156,7 +158,7 @@ def generated(t: Shop) -> None:
 
     def poll() -> bool:
         """Returns whether a job has ended."""
-        have_run = {play for play in plays if runs.of[play.order, play.index]}
+        have_run = {play for play in plays if len(runs.of[play.order, play.index]) >= play.expected_runs}
         states = t.sql("""SELECT state, last_error FROM unnest(%s::uuid[]) WITH ORDINALITY AS it (id, n)
             LEFT JOIN queen.get_job(%s, it.id) ON true ORDER BY n""", [play.id for play in plays], QUEUE)
         runs.read({play.order for play in plays})

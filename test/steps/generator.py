@@ -32,7 +32,7 @@ class Generator:
 
     def step(self, depth: int) -> Statement:
         return self.named("step", atomic=self.chance(0.5), attempts=self.random.choice([None] * 6 + [1, 2, 4]), tries=1,
-                          hidden=False, branches=None)
+                          catches_cancelled=False, hidden=False, branches=None)
 
     def caught_step(self, depth: int) -> Statement:
         step = self.step(depth) | {"branches": {"402": self.branch(depth), "other": self.branch(depth)}}
@@ -42,8 +42,8 @@ class Generator:
             step["hidden"] = True
             step["branches"]["402"].insert(0, self.random.choice(calls)(depth))
             step["branches"]["other"].insert(0, self.random.choice([*calls, lambda _: {"op": "return"}])(depth))
-        elif not step["attempts"] and self.chance(0.3):
-            step["tries"] = 3
+        elif not step["attempts"] and self.chance(0.5):
+            step |= {"tries": self.random.randint(2, 3), "catches_cancelled": self.chance(0.5)}
         return step
 
     def side_by_side(self, depth: int) -> Statement:

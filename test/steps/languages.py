@@ -18,6 +18,7 @@ LACKS = {
     "a worker": {"sql": "the server calls the function, so there is no SIGTERM, and no round trip"},
     "waits side by side": dict.fromkeys(SEQUENTIAL, "a handler is in one place at a time"),
     "steps side by side": dict.fromkeys((*SEQUENTIAL, "sql"), "a handler is in one place at a time"),
+    "waits within a run": {"node": "a wait begins once the handler has unwound, so a cancelled one takes another run"},
     "a signal's default value": {"sql": "the outcome tells a signal from a timeout"},
     "ids of any form": {"activejob": "it refuses any other than a job's as a wrong argument", "sql": "an id is a uuid"},
 }

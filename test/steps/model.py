@@ -21,6 +21,7 @@ class Turn:
     answers: dict[str, list[dict[str, Any]]] = field(default_factory=dict)     # for each call of a step's work
     stop: int | None = None         # the handler postpones the job once it has seen so much
     seen: list[Any] | None = None   # None if the handler need not run
+    cancels_wait: bool = False
     state: str = ""
     error: str = ""                 # a part of the dead letter's
 
@@ -54,12 +55,14 @@ class Model:
         self.blocks = 0
         self.has_asked: bool | None = False     # for cleanup; None if either would be right
         self.is_cancelled = self.has_met_cancellation = False
+        self.last_work: dict[str, Any] | None = None    # its answer, if it could cancel the job in this turn
         self.other_way = ""                     # the error of a replay that cannot see what this run saw
         try:
             try:
                 self.run(handler)
             except (Return, Cancelled):
                 pass
+            self.may_have_been_cancelled()
             self.end("cancelled" if self.has_met_cancellation else "completed")
         except End:
             pass
@@ -83,7 +86,7 @@ class Model:
 
     def rest(self, state: str) -> None:
         """Ends the turn, and begins the next."""
-        self.turn.state, self.turn.seen = state, list(self.seen)
+        self.turn.state, self.turn.seen, self.last_work = state, list(self.seen), None
         is_undone = self.rolls_back and state == "retrying"
         if self.has_saved_step and not is_undone:
             self.failed_attempts, self.has_saved_step = 0, False
@@ -128,21 +131,31 @@ class Model:
     def is_cancellable(self) -> bool:
         return self.blocks > 0 and not self.has_met_cancellation
 
+    def may_have_been_cancelled(self) -> None:
+        """The work of the last step cancels the job, as anybody could while that runs.
+
+        This is drawn afterwards, since a job that comes to rest without having met it would be woken again.
+        """
+        if self.last_work and not (self.is_cancelled or self.other_way) and self.chance(0.25):
+            self.last_work["cancels"] = self.is_cancelled = True
+        self.last_work = None
+
     def begin(self) -> None:
         """A new step or an unfinished wait."""
         self.is_failure_unsaved = False
         if self.is_cancellable:
             self.has_asked = True
+            self.may_have_been_cancelled()
             if self.is_cancelled:
                 self.has_met_cancellation = True
                 raise Cancelled
 
-    def answer(self, name: str, cancels: bool = False, **answer: object) -> None:
-        self.turn.answers.setdefault(name, []).append(answer | ({"cancels": True} if cancels else {}))
+    def answer(self, name: str, **answer: object) -> None:
+        self.turn.answers.setdefault(name, []).append(answer)
 
-    def succeed(self, name: str, cancels: bool = False) -> object:
+    def succeed(self, name: str) -> object:
         value = self.random.choice([f"turn {len(self.turns)}"] * 4 + [None, False, 0, {"list": [1, "two"]}])
-        self.answer(name, cancels, value=value)
+        self.answer(name, value=value)
         self.bookings.append(name)
         self.has_saved_step = True
         if not self.rolls_back:
@@ -178,32 +191,38 @@ class Model:
     def op_step(self, step: Statement) -> None:
         name, follows_failure = step["name"], self.is_failure_unsaved
         self.is_gate_open &= self.rolls_back or not follows_failure     # a saved failure names the next call
-        self.begin()
         fails = self.chance(0.8 if step["branches"] else 0.05 if step["attempts"] else 0)
         if step["attempts"]:
             for _ in range(step["attempts"] - 1 if fails else self.random.randrange(step["attempts"])):
-                self.fail_attempt(name, DECLINED)
                 self.begin()
-        else:
+                self.fail_attempt(name, DECLINED)
+        elif not step["catches_cancelled"]:
+            self.begin()
             self.have_trouble(step, follows_failure)
         for _ in range(step["tries"]):
-            self.begin()
-            # The work itself cancels the job, as anybody could while it runs.
-            cancels = bool(self.has_asked and not (self.is_cancelled or step["atomic"] or self.rolls_back)
-                           and (step["branches"] or not fails) and self.chance(0.15))
-            self.is_cancelled |= cancels
+            try:
+                self.begin()
+            except Cancelled:
+                if not step["catches_cancelled"]:
+                    raise
+                status = None
+                continue
+            # A cancelled wait can take another run, which must not stray within the turn.
+            may_stray = not step["hidden"] or self.is_cancelled == self.has_met_cancellation
+            status = self.random.choice([409] + [DECLINED] * 2 * may_stray) if fails else None
+            value = self.answer(name, error=status) if fails else self.succeed(name)
+            if self.has_asked and not (step["atomic"] or self.rolls_back):
+                self.last_work = self.turn.answers[name][-1]
             if not fails:
-                return self.see(name, self.succeed(name, cancels))
-            status = self.random.choice([DECLINED, DECLINED, 409])
-            self.answer(name, cancels, error=status)
+                return self.see(name, value)
             fails = self.chance(0.6)
         if not step["branches"]:
             self.end("dead", "declined")
         self.compensate(step, status)
 
-    def compensate(self, step: Statement, status: int) -> None:
+    def compensate(self, step: Statement, status: int | None) -> None:
         self.seen.append([step["name"], "failed", "402" if status == DECLINED else "other"])
-        self.is_failure_unsaved, self.is_gate_open = True, False
+        self.is_failure_unsaved, self.is_gate_open = status is not None, False
         if step["attempts"] and not self.rolls_back:
             self.failed_attempts = 0    # they were the step's own
         way, other = step["branches"]["402"], step["branches"]["other"]
@@ -227,15 +246,19 @@ class Model:
 
     def wait(self) -> None:
         """Afterwards, the caller adds the events that end the wait."""
-        self.begin()
-        self.is_gate_open = False
-        while True:
-            self.rest("waiting")
-            if self.may_cancel() and self.is_cancellable:
-                self.begin()
-            if not (self.turn.events or self.chance(self.stops / 3)):
-                return
-            self.turn.events.append(("nudge",))
+        try:
+            self.begin()
+            self.is_gate_open = False
+            while True:
+                self.rest("waiting")
+                if self.may_cancel() and self.is_cancellable:
+                    self.begin()
+                if not (self.turn.events or self.chance(self.stops / 3)):
+                    return
+                self.turn.events.append(("nudge",))
+        except Cancelled:
+            self.turn.cancels_wait = True
+            raise
 
     def op_sleep(self, sleep: Statement) -> None:
         self.wait()

@@ -45,13 +45,13 @@ module.exports = async function interpret(job, pool) {
   }
 
   const ops = {
-    async step({ name, atomic, attempts, tries, hidden, branches }) {
+    async step({ name, atomic, attempts, tries, catches_cancelled: catchesCancelled, hidden, branches }) {
       let status;
       for (let n = 0; n < tries; n++) {
         try {
           return see(name, await step(name, atomic, attempts ? { maxAttempts: attempts } : {}));
         } catch (error) {
-          if (!(error instanceof Declined && branches)) throw error;
+          if (!(error instanceof Declined ? branches : error instanceof Cancelled && catchesCancelled)) throw error;
           status = hidden ? error.askStatus?.() : error.response?.status;
         }
       }

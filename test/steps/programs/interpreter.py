@@ -85,6 +85,10 @@ class Interpreter:
                     raise
                 ask = getattr(error, "ask_status", None)
                 status = (callable(ask) and ask()) if it.hidden else error.response.status_code
+            except pg_queen.Cancelled:
+                if not it.catches_cancelled:
+                    raise
+                status = None
         way = "402" if status == 402 else "other"
         self.see(it.name, "failed", way)
         return await self.run(it.branches[way])

@@ -52,14 +52,14 @@ class GeneratedJob < ApplicationJob
 
   def do_step(name, atomic: false, **options) = queen.step(name, transaction: atomic, **options) { work(name, atomic) }
 
-  def op_step(name:, atomic:, attempts:, tries:, hidden:, branches:)
+  def op_step(name:, atomic:, attempts:, tries:, catches_cancelled:, hidden:, branches:)
     status = nil
     tries.times do
       return see(name, do_step(name, atomic:, **{ max_attempts: attempts }.compact))
-    rescue Declined => e
-      raise unless branches
+    rescue Declined, Queen::Cancelled => e
+      raise unless e.is_a?(Declined) ? branches : catches_cancelled
 
-      status = hidden ? e.ask_status.try(:call) : e.response&.status
+      status = hidden ? e.ask_status.try(:call) : e.try(:response)&.status
     end
     way = status == 402 ? "402" : "other"
     see(name, "failed", way)

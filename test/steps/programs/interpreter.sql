@@ -75,6 +75,10 @@ BEGIN
     FOR n IN 1..(it -> 'tries')::int LOOP
         tried := try_step(r, it);
         r := tried.r;
+        IF r.leaving = 'cancelled' AND it -> 'catches_cancelled' = 'true' THEN
+            r.leaving := NULL;
+            tried.status := 'other';
+        END IF;
         IF tried.status IS NULL THEN RETURN see(r, jsonb_build_array(it -> 'name', tried.value)); END IF;
     END LOOP;
     RETURN interpret(see(r, jsonb_build_array(it -> 'name', 'failed', tried.status)), it -> 'branches' -> tried.status);
