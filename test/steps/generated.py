@@ -45,7 +45,7 @@ class Play:
         random = Random(f"{SEED} {number}")
         self.t, self.number, self.receipts = t, number, receipts
         self.handler = Generator(random).handler()
-        self.model = Model(self.handler, random, rolls_back=t.lacks("own transactions"))
+        self.model = Model(self.handler, random, t.lacks)
         self.order, self.id, self.index, self.deadline = t.new_order(), "", -1, 0.0
 
     @property
@@ -67,28 +67,18 @@ class Play:
         finally:
             self.t.sql("COMMIT")
 
-    @property
-    def expected_runs(self) -> int:
-        return 1 + (self.turn.cancels_wait and self.t.lacks("waits within a run"))
-
     def judge_turn(self, state: str, error: str | None, runs: list[dict[str, Any]]) -> None:
         turn = self.turn
-        if self.model.rolls_back and turn.state in ("retrying", "dead"):
-            runs = runs[-1:]    # the server may repeat a failed call in a new session
+        if turn.may_repeat:
+            runs = runs[:turn.runs]
         if turn.seen is not None:
-            self.expect("the number of runs", len(runs), self.expected_runs)
+            self.expect("the number of runs", len(runs), turn.runs)
             self.expect("what the run has seen", runs[-1]["seen"], turn.seen)
         self.expect("the work that was done", sorted(name for run in runs for name in run["ran"]),
                     sorted(name for name, answers in turn.answers.items() for _ in answers))
         self.expect("the job's state", state, turn.state)
         if turn.error not in (error or ""):
             self.expect("the dead letter's error", error, turn.error)
-
-    def judge_effects(self) -> None:
-        bookings = self.model.bookings
-        if self.model.rolls_back and self.turn.state == "dead":
-            bookings = [name for name in bookings if name not in self.turn.answers]
-        self.expect("the bookings", sorted(self.t.bookings(self.order)), sorted(bookings))
 
     def expect(self, what: str, found: object, expected: object) -> None:
         if json.dumps(found, sort_keys=True) != json.dumps(expected, sort_keys=True):    # false is not 0
@@ -144,7 +134,7 @@ def advance(play: Play, state: str, error: str | None, runs: list[dict[str, Any]
         return False
     play.judge_turn(state, error, runs)
     if state in ENDED:
-        play.judge_effects()
+        play.expect("the bookings", sorted(play.t.bookings(play.order)), sorted(play.model.bookings))
     else:
         play.begin_turn()
     return state in ENDED
@@ -158,7 +148,7 @@ def generated(t: Shop) -> None:
 
     def poll() -> bool:
         """Returns whether a job has ended."""
-        have_run = {play for play in plays if len(runs.of[play.order, play.index]) >= play.expected_runs}
+        have_run = {play for play in plays if len(runs.of[play.order, play.index]) >= play.turn.runs}
         states = t.sql("""SELECT state, last_error FROM unnest(%s::uuid[]) WITH ORDINALITY AS it (id, n)
             LEFT JOIN queen.get_job(%s, it.id) ON true ORDER BY n""", [play.id for play in plays], QUEUE)
         runs.read({play.order for play in plays})

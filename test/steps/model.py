@@ -2,6 +2,7 @@
 
 On its way, it draws what happens to the job, and notes that as a list of turns.
 """
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any, NoReturn
@@ -15,13 +16,14 @@ DECLINED = 402
 
 @dataclass
 class Turn:
-    """The events wake the job. It runs once, and comes to rest."""
+    """The events wake the job. It runs, mostly once, and comes to rest."""
     deployed: bool
     events: list[Event] = field(default_factory=list)
     answers: dict[str, list[dict[str, Any]]] = field(default_factory=dict)     # for each call of a step's work
     stop: int | None = None         # the handler postpones the job once it has seen so much
     seen: list[Any] | None = None   # None if the handler need not run
-    cancels_wait: bool = False
+    runs: int = 1
+    may_repeat: bool = False        # the server may try a failed call again in a new session
     state: str = ""
     error: str = ""                 # a part of the dead letter's
 
@@ -39,9 +41,9 @@ class Cancelled(Exception):
 
 
 class Model:
-    def __init__(self, handler: list[Statement], random: Random, rolls_back: bool) -> None:
-        """With rolls_back, an error that escapes undoes the whole run, as in a SQL handler."""
-        self.random, self.rolls_back = random, rolls_back
+    def __init__(self, handler: list[Statement], random: Random, lacks: Callable[[str], bool]) -> None:
+        self.random, self.lacks = random, lacks
+        self.rolls_back = lacks("own transactions")     # an error that escapes undoes the whole run
         self.stops = random.choice([1, 1, 0.5, 0.2])    # without a stop, a run does several new things in a row
         self.turns = [Turn(deployed=self.chance(0.2))]
         self.seen: list[Any] = []
@@ -49,11 +51,11 @@ class Model:
         self.late: list[Event] = []             # for the next stop
         self.early: dict[str, int] = {}         # the first turn in which a signal of that name is for the next wait
         self.failed_attempts = 0
-        self.has_saved_step = False             # in this turn
+        self.in_run: set[str] = set()           # the steps whose work this run has done
         self.is_failure_unsaved = False
         self.is_gate_open = False               # the server knows of no call after the last gate
         self.blocks = 0
-        self.has_asked: bool | None = False     # for cleanup; None if either would be right
+        self.has_asked = False                  # for cleanup
         self.is_cancelled = self.has_met_cancellation = False
         self.last_work: dict[str, Any] | None = None    # its answer, if it could cancel the job in this turn
         self.other_way = ""                     # the error of a replay that cannot see what this run saw
@@ -82,20 +84,39 @@ class Model:
 
     def end(self, state: str, error: str = "") -> NoReturn:
         self.turn.state, self.turn.error, self.turn.seen = state, error, list(self.seen)
+        if self.rolls_back and state == "dead":
+            self.bookings = [name for name in self.bookings if name not in self.in_run]
         raise End
+
+    def commit_run(self) -> None:
+        if self.rolls_back and self.in_run.intersection(self.bookings):
+            self.failed_attempts = 0
+        self.in_run = set()
+
+    def may_stray(self) -> None:
+        """A replay begins."""
+        if self.other_way:
+            self.turn.state, self.turn.error = "dead", self.other_way
+            raise End
+
+    def run_again(self) -> None:
+        """Without an event."""
+        self.commit_run()
+        self.turn.runs += 1
+        self.last_work = None
+        self.may_stray()
 
     def rest(self, state: str) -> None:
         """Ends the turn, and begins the next."""
         self.turn.state, self.turn.seen, self.last_work = state, list(self.seen), None
-        is_undone = self.rolls_back and state == "retrying"
-        if self.has_saved_step and not is_undone:
-            self.failed_attempts, self.has_saved_step = 0, False
         self.failed_attempts += state == "retrying"
+        is_undone = self.rolls_back and state == "retrying"
         self.turns.append(Turn(self.turn.deployed or (not (self.is_gate_open or is_undone) and self.chance(0.25))))
-        if self.other_way and not is_undone:
-            self.turn.events.append(("nudge",) if state == "waiting" else ("run",))
-            self.turn.state, self.turn.error = "dead", self.other_way
-            raise End
+        if not is_undone:
+            self.commit_run()
+            if self.other_way:
+                self.turn.events.append(("nudge",) if state == "waiting" else ("run",))
+            self.may_stray()
 
     def stop(self) -> None:
         self.turn.stop = len(self.seen)
@@ -116,7 +137,7 @@ class Model:
             self.stop()
 
     def may_cancel(self) -> bool:
-        if self.is_cancelled or self.has_asked is None or not self.chance(0.2 if self.has_asked else 0.01):
+        if self.is_cancelled or not self.chance(0.2 if self.has_asked else 0.01):
             return False
         self.is_cancelled = True
         self.turn.events.append(("cancel",))
@@ -136,7 +157,7 @@ class Model:
 
         This is drawn afterwards, since a job that comes to rest without having met it would be woken again.
         """
-        if self.last_work and not (self.is_cancelled or self.other_way) and self.chance(0.25):
+        if self.last_work and not self.is_cancelled and self.chance(0.25):
             self.last_work["cancels"] = self.is_cancelled = True
         self.last_work = None
 
@@ -152,12 +173,12 @@ class Model:
 
     def answer(self, name: str, **answer: object) -> None:
         self.turn.answers.setdefault(name, []).append(answer)
+        self.in_run.add(name)
 
     def succeed(self, name: str) -> object:
         value = self.random.choice([f"turn {len(self.turns)}"] * 4 + [None, False, 0, {"list": [1, "two"]}])
         self.answer(name, value=value)
         self.bookings.append(name)
-        self.has_saved_step = True
         if not self.rolls_back:
             self.failed_attempts = 0
         return value
@@ -166,8 +187,10 @@ class Model:
         self.answer(name, error=status or "outage")
         if not self.rolls_back:
             return self.resume("retrying")
-        undone = {step: answers for step, answers in self.turn.answers.items() if step != name}
-        self.resume("retrying", may_cancel=False)
+        self.turn.may_repeat = status is None
+        self.in_run.remove(name)
+        undone = {step: answers for step, answers in self.turn.answers.items() if step in self.in_run}
+        self.resume("retrying", may_cancel=status is not None)  # a step with its own attempts begins a run
         self.turn.answers = undone
 
     def have_trouble(self, step: Statement, follows_failure: bool) -> None:
@@ -193,9 +216,13 @@ class Model:
         self.is_gate_open &= self.rolls_back or not follows_failure     # a saved failure names the next call
         fails = self.chance(0.8 if step["branches"] else 0.05 if step["attempts"] else 0)
         if step["attempts"]:
+            self.begin()
+            if self.rolls_back:
+                self.run_again()    # to commit the step's limit
             for _ in range(step["attempts"] - 1 if fails else self.random.randrange(step["attempts"])):
-                self.begin()
                 self.fail_attempt(name, DECLINED)
+                self.begin()
+            self.failed_attempts = 0    # they were the step's own
         elif not step["catches_cancelled"]:
             self.begin()
             self.have_trouble(step, follows_failure)
@@ -207,9 +234,7 @@ class Model:
                     raise
                 status = None
                 continue
-            # A cancelled wait can take another run, which must not stray within the turn.
-            may_stray = not step["hidden"] or self.is_cancelled == self.has_met_cancellation
-            status = self.random.choice([409] + [DECLINED] * 2 * may_stray) if fails else None
+            status = self.random.choice([DECLINED, DECLINED, 409]) if fails else None
             value = self.answer(name, error=status) if fails else self.succeed(name)
             if self.has_asked and not (step["atomic"] or self.rolls_back):
                 self.last_work = self.turn.answers[name][-1]
@@ -223,8 +248,6 @@ class Model:
     def compensate(self, step: Statement, status: int | None) -> None:
         self.seen.append([step["name"], "failed", "402" if status == DECLINED else "other"])
         self.is_failure_unsaved, self.is_gate_open = status is not None, False
-        if step["attempts"] and not self.rolls_back:
-            self.failed_attempts = 0    # they were the step's own
         way, other = step["branches"]["402"], step["branches"]["other"]
         if status == DECLINED and step["hidden"] and not self.other_way:
             instead = f'"{other[0]["name"]}"' if "name" in other[0] else "its end"
@@ -257,7 +280,8 @@ class Model:
                     return
                 self.turn.events.append(("nudge",))
         except Cancelled:
-            self.turn.cancels_wait = True
+            if self.lacks("waits within a run"):
+                self.run_again()
             raise
 
     def op_sleep(self, sleep: Statement) -> None:
@@ -276,8 +300,7 @@ class Model:
             self.early[name] = self.random.choice(turns)
             self.turns[self.early[name]].events.append(("signal", name, value, answer))
             self.is_failure_unsaved = False
-            if self.is_cancellable and not self.has_asked:
-                self.has_asked = None
+            self.has_asked |= self.is_cancellable
             return self.see(name, value)
         try:
             self.wait()
