@@ -11,7 +11,7 @@ from generator import Generator
 from languages import PIECES
 from model import Model, Turn
 from servers import PATIENCE
-from shop import Shop
+from shop import Job, Shop
 from trial import Failure
 
 SEED, FIRST = int(os.environ.get("SEED", 1)), int(os.environ.get("FIRST", 0))
@@ -115,6 +115,8 @@ class Play:
     def end_child(self, step: str, number: int, state: str) -> None:
         child = self.child(step, number)
         self.receipts.update(self.t.sql("SELECT message_id::text, receipt::text FROM queen.dequeue(%s, 1000)", PIECES))
+        if child not in self.receipts:
+            raise Failure(f"a child is not delivered: {self.t.row(Job(PIECES, child, ''))}")
         self.t.sql(f"SELECT queen.{'complete' if state == 'completed' else 'fail'}(%s, %s, %s)", child,
                    self.receipts.pop(child), json.dumps(f"child {number}"))
 

@@ -15,7 +15,8 @@ class Generator:
         return self.statements(0, 4, 7)
 
     def statements(self, depth: int, least: int, most: int) -> list[Statement]:
-        weights = {self.step: 3, self.signal: 3, self.sleep: 1, self.children: 2, self.side_by_side: 1}
+        weights = {self.step: 3, self.signal: 3, self.sleep: 1, self.children: 2, self.side_by_side: 1,
+                   self.nested: 1}
         if depth < MAX_DEPTH:
             weights |= {self.caught_step: 4, self.gate: 3, self.block: 4 if depth == 0 else 1, self.cleanup: depth / 2}
         kinds = self.random.choices(list(weights), list(weights.values()), k=self.random.randint(least, most))
@@ -48,6 +49,9 @@ class Generator:
 
     def side_by_side(self, depth: int) -> Statement:
         return {"op": "side by side", "names": [f"step {next(self.numbers)}" for _ in range(self.random.randint(2, 3))]}
+
+    def nested(self, depth: int) -> Statement:
+        return self.named("nested", names=self.side_by_side(depth)["names"])
 
     def signal(self, depth: int) -> Statement:
         return {"op": "signal", "name": self.random.choice(["approval", "item"])}

@@ -255,15 +255,27 @@ class Model:
                               f'"{way[0]["name"]}", but this one to {instead}')
         self.run(way if status == DECLINED else other)
 
-    def op_side_by_side(self, statement: Statement) -> None:
-        self.begin()
-        values = []
-        for name in statement["names"]:
+    def do_or_replace(self, names: list[str]) -> list[object]:
+        values: list[object] = []
+        for name in names:
             if self.chance(0.5):
                 self.answer(name, error=DECLINED)
                 name = f"instead of {name}"
             values.append([name, self.succeed(name)])
-        self.see(*values)
+        return values
+
+    def op_side_by_side(self, statement: Statement) -> None:
+        self.begin()
+        self.see(*self.do_or_replace(statement["names"]))
+
+    def op_nested(self, outer: Statement) -> None:
+        self.begin()
+        values = self.do_or_replace(outer["names"])
+        self.is_gate_open &= self.rolls_back
+        if self.failed_attempts + 1 < ATTEMPTS and self.chance(0.4):
+            self.fail_attempt(outer["name"], None)
+            self.begin()
+        self.see(outer["name"], [values, self.succeed(outer["name"])])
 
     # ---- waits ----
 

@@ -35,7 +35,7 @@ module.exports = async function interpret(job, pool) {
     ? job.transaction(name, (client) => work(name, client), { using: pool, ...options })
     : job.step(name, () => work(name), options));
 
-  async function branch(name) {
+  async function doOrReplace(name) {
     try {
       return [name, await step(name)];
     } catch (error) {
@@ -60,10 +60,15 @@ module.exports = async function interpret(job, pool) {
       return run(branches[way]);
     },
     async 'side by side'({ names }) {
-      const promises = names.map(branch);
+      const promises = names.map(doOrReplace);
       await Promise.allSettled(promises);
       see(...await Promise.all(promises));
     },
+    nested: async ({ name, names }) => see(name, await job.step(name, async () => {
+      const values = [];
+      for (const inner of names) values.push(await doOrReplace(inner));
+      return [values, await work(name)];
+    })),
     sleep: ({ name }) => job.sleep(name, '1 day').then(() => see(name)),
     signal: async ({ name }) => see(name, await job.waitForSignal(name, { timeout: '1 day' })),
     async children({ name, count, on_failure: onFailure }) {

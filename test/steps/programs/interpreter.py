@@ -34,6 +34,9 @@ class Interpreter:
     async def call(self, method, *arguments, **options):
         return getattr(self.job, method)(*arguments, **options)
 
+    async def outer_step(self, name, work, **options):
+        return self.job.step(name, lambda: finish(work()), **options)
+
     def new_child(self):
         return pg_queen.NewJob(self.order, queue="pieces")
 
@@ -93,14 +96,20 @@ class Interpreter:
         self.see(it.name, "failed", way)
         return await self.run(it.branches[way])
 
-    async def op_side_by_side(self, it):
-        async def branch(name):
-            try:
-                return name, await self.step(name, False)
-            except Declined:
-                return f"instead of {name}", await self.step(f"instead of {name}", False)
+    async def do_or_replace(self, name):
+        try:
+            return name, await self.step(name, False)
+        except Declined:
+            return f"instead of {name}", await self.step(f"instead of {name}", False)
 
-        self.see(*await self.gather(branch, it.names))
+    async def op_side_by_side(self, it):
+        self.see(*await self.gather(self.do_or_replace, it.names))
+
+    async def op_nested(self, it):
+        async def work():
+            return [await self.do_or_replace(name) for name in it.names], await self.work(it.name, False)
+
+        self.see(it.name, await self.outer_step(it.name, work))
 
     async def op_sleep(self, it):
         await self.call("sleep", it.name, DAY)
@@ -137,6 +146,9 @@ class Interpreter:
 class AsyncInterpreter(Interpreter):
     async def call(self, method, *arguments, **options):
         return await getattr(self.job, f"{method}_async")(*arguments, **options)
+
+    async def outer_step(self, name, work):
+        return await self.job.step_async(name, work)
 
     async def gather(self, function, names):
         results = await asyncio.gather(*map(function, names), return_exceptions=True)

@@ -66,15 +66,17 @@ class GeneratedJob < ApplicationJob
     run(branches[way])
   end
 
-  def op_side_by_side(names:)
-    values = names.map do |name|
-      [name, do_step(name)]
-    rescue Declined
-      ["instead of #{name}", do_step("instead of #{name}")]
-    end
-    see(*values)
+  def do_or_replace(name)
+    [name, do_step(name)]
+  rescue Declined
+    ["instead of #{name}", do_step("instead of #{name}")]
   end
 
+  def op_nested(name:, names:)
+    see(name, queen.step(name, transaction: false) { [names.map { do_or_replace(_1) }, work(name, false)] })
+  end
+
+  def op_side_by_side(names:) = see(*names.map { do_or_replace(_1) })
   def op_sleep(name:) = queen.sleep_for(name, 1.day).then { see(name) }
   def op_signal(name:) = see(name, queen.wait_for(name, timeout: 1.day))
   def op_cancellable(body:) = queen.cancellable { run(body) }

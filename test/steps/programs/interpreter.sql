@@ -84,13 +84,13 @@ BEGIN
     RETURN interpret(see(r, jsonb_build_array(it -> 'name', 'failed', tried.status)), it -> 'branches' -> tried.status);
 END $$;
 
-CREATE FUNCTION op_side_by_side(r run, it jsonb) RETURNS run LANGUAGE plpgsql AS $$
+CREATE FUNCTION do_or_replace(INOUT r run, names jsonb, OUT results jsonb) LANGUAGE plpgsql AS $$
 DECLARE
     name text;
     tried record;
-    results jsonb := '[]';
 BEGIN
-    FOR name IN SELECT jsonb_array_elements_text(it -> 'names') LOOP
+    results := '[]';
+    FOR name IN SELECT jsonb_array_elements_text(names) LOOP
         FOR n IN 1..2 LOOP
             tried := try_step(r, jsonb_build_object('name', name, 'atomic', true, 'hidden', false));
             r := tried.r;
@@ -100,7 +100,32 @@ BEGIN
         EXIT WHEN r.leaving IS NOT NULL;
         results := results || jsonb_build_array(jsonb_build_array(name, tried.value));
     END LOOP;
-    RETURN see(r, results);
+END $$;
+
+CREATE FUNCTION op_nested(r run, it jsonb) RETURNS run LANGUAGE plpgsql AS $$
+DECLARE
+    job queen.delivery := r.job;
+    name text := it ->> 'name';
+    blocks integer := r.blocks;
+    answer jsonb := r.world -> 'answers' -> name -> 0;
+    done record;
+BEGIN
+    IF is_cancellable(r) THEN r := heed(r, queen.begin_step(job.message_id, job.receipt, name, '{"cancellable": true}')); END IF;
+    IF r.leaving IS NOT NULL THEN RETURN r; END IF;
+    IF (queen.await_step(job.message_id, job.receipt, name, NULL, '{"wait": false}')).outcome = 'absent' THEN
+        r.blocks := 0;
+        done := do_or_replace(r, it -> 'names');
+        r := done.r;
+        r.blocks := blocks;
+        r.ran := r.ran || name;
+        PERFORM book(job.message ->> 0, name);
+        IF answer ? 'error' THEN
+            PERFORM report(r);
+            RAISE 'an outage';
+        END IF;
+        PERFORM queen.save_step(job.message_id, job.receipt, name, jsonb_build_array(done.results, answer -> 'value'));
+    END IF;
+    RETURN see(r, jsonb_build_array(name, (queen.await_step(job.message_id, job.receipt, name, NULL, '{"wait": false}')).result));
 END $$;
 
 CREATE FUNCTION op_wait(r run, it jsonb) RETURNS run LANGUAGE plpgsql AS $$
@@ -134,7 +159,8 @@ BEGIN
         EXIT WHEN r.leaving IS NOT NULL;
         CASE it ->> 'op'
             WHEN 'step' THEN r := op_step(r, it);
-            WHEN 'side by side' THEN r := op_side_by_side(r, it);
+            WHEN 'side by side' THEN r := (SELECT see(done.r, done.results) FROM do_or_replace(r, it -> 'names') done);
+            WHEN 'nested' THEN r := op_nested(r, it);
             WHEN 'sleep', 'signal', 'children' THEN r := op_wait(r, it);
             WHEN 'gate' THEN
                 has_passed := true;

@@ -302,6 +302,9 @@ class Generated(Interpreter):
     async def step(self, name, is_atomic, **options):
         return self.job.step(name, lambda: finish(self.work(name, is_atomic)), transaction=is_atomic, **options)
 
+    async def outer_step(self, name, work):
+        return await super().outer_step(name, work, transaction=False)
+
     def new_child(self):
         return new_job(piece)
 
