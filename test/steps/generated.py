@@ -11,7 +11,7 @@ from generator import Generator
 from languages import PIECES
 from model import Model, Turn
 from servers import PATIENCE
-from shop import Job, Shop
+from shop import Shop
 from trial import Failure
 
 SEED, FIRST = int(os.environ.get("SEED", 1)), int(os.environ.get("FIRST", 0))
@@ -113,10 +113,13 @@ class Play:
                           json.dumps({"step": step, "only": "jobs"}))[number][0]
 
     def end_child(self, step: str, number: int, state: str) -> None:
+        def is_delivered() -> bool:     # dequeue passes a job that a background process has locked
+            self.receipts.update(
+                self.t.sql("SELECT message_id::text, receipt::text FROM queen.dequeue(%s, 1000)", PIECES))
+            return child in self.receipts
+
         child = self.child(step, number)
-        self.receipts.update(self.t.sql("SELECT message_id::text, receipt::text FROM queen.dequeue(%s, 1000)", PIECES))
-        if child not in self.receipts:
-            raise Failure(f"a child is not delivered: {self.t.row(Job(PIECES, child, ''))}")
+        self.t.wait_for(f"child {number} of {step} is delivered to handler {self.number}", is_delivered)
         self.t.sql(f"SELECT queen.{'complete' if state == 'completed' else 'fail'}(%s, %s, %s)", child,
                    self.receipts.pop(child), json.dumps(f"child {number}"))
 
