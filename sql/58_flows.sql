@@ -85,7 +85,7 @@ COMMENT ON FUNCTION queen.begin_step(uuid, uuid, text, jsonb) IS
 
 - "cancellable": asks for cleanup. The answer is "cancelled" if the job was, and then also in each replay.
 - max_attempts: replaces the job''s limit until it saves a step or waits. A SQL handler first gets "waiting", so that the limit commits before the work, and is called again at once.
-- time_limit: in a SQL handler, fails the attempt unless the function comes to another step or returns in this time.
+- time_limit: in a SQL handler, fails the attempt unless the function comes to another step or returns in this time. That cannot be caught.
 - "failure": outside a SQL handler, the number of the step''s next failure, as which a cancellation is saved. The default is 1.';
 
 CREATE FUNCTION queen.had_passed(message_id uuid, receipt uuid, name text, options jsonb DEFAULT NULL)

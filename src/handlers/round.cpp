@@ -283,14 +283,8 @@ must_break_off(Round *round, ErrorData *error, Interruption interruption)
 void
 explain_timeout(const Round *round, ErrorData *error)
 {
-	const StepWatch::Limited &step = round->watch.limited;
-
-	error->message =
-		step.times_out_first
-			? psprintf("step \"%s\" has exceeded its time limit of %s", step.step, interval_text(step.limits.time))
-			: psprintf("the handler has exceeded its time limit of %s", interval_text(round->timeout));
-	error->hint =
-		step.times_out_first ? nullptr : pstrdup("Declare it with a longer timeout, up to queen.max_handler_timeout.");
+	error->message = psprintf("the handler has exceeded its time limit of %s", interval_text(round->timeout));
+	error->hint = pstrdup("Declare it with a longer timeout, up to queen.max_handler_timeout.");
 }
 
 void
@@ -363,6 +357,8 @@ handle(Round *round, BatchItems items)
 		error = attempt(round, items);
 		interruption = watchdog_end_call();
 		blame_note_call(round->run, error);
+		if (error != nullptr && interruption == Interruption::step_timeout)
+			step_watch_time_out(&round->watch, error);
 		if (error != nullptr)
 			with_tables([&] {
 				for (const BatchItem &item : items)
@@ -396,7 +392,9 @@ handle(Round *round, BatchItems items)
 		return;
 
 	/* each half with a message that hangs would take the whole time again */
-	const Size part = interruption == Interruption::timeout ? 1 : (items.size() + 1) / 2;
+	const Size part = interruption == Interruption::timeout || interruption == Interruption::step_timeout
+						  ? 1
+						  : (items.size() + 1) / 2;
 
 	for (Size first = 0; first < items.size() && !round->is_broken_off; first += part)
 	{

@@ -24,8 +24,8 @@ constexpr int termination_ticks = 3000 / tick_ms;
 constexpr int stuck_ticks = 4000 / tick_ms;
 
 constinit TimeoutId timer = MAX_TIMEOUTS;
-constinit volatile core::Micros deadline = 0; /* 0: there is no call */
-constinit core::Micros call_deadline = 0;	  /* a step may have an earlier one */
+constinit volatile core::Micros deadline = 0;	   /* 0: there is no call */
+constinit volatile core::Micros call_deadline = 0; /* a step may have an earlier one */
 constinit volatile bool ignores_cancellations = false;
 constinit volatile Interruption interruption = Interruption::none;
 constinit volatile int ticks = 0;
@@ -45,7 +45,7 @@ reason_to_interrupt()
 	if (deadline == 0 || MyProc->waitLSN != InvalidXLogRecPtr)
 		return Interruption::none;
 	if (monotonic_now() >= deadline)
-		return Interruption::timeout;
+		return deadline < call_deadline ? Interruption::step_timeout : Interruption::timeout;
 	return my_handler_slot != nullptr && my_handler_slot->has_cancelled_job && !ignores_cancellations
 			   ? Interruption::cancelled_job
 			   : Interruption::none;
@@ -214,7 +214,7 @@ watchdog_limit_step(int64 timeout)
 	/* that may have put off the next tick */
 	if (reason_to_interrupt() != Interruption::none)
 		watchdog_alert();
-	return deadline < call_deadline;
+	return true;
 }
 
 void

@@ -15,6 +15,7 @@ enum class Interruption : int
 {
 	none,
 	timeout,
+	step_timeout,
 	cancelled_job,
 	exit,
 	client, /* has cancelled run_handlers, or its statement_timeout has */
@@ -35,7 +36,7 @@ void watchdog_defer_cancels(bool defers);
 
 void watchdog_begin_call(int64 timeout);
 
-/* During a call: end it after this time, or with 0 at its own limit again. Returns whether that comes first. */
+/* During a call: end it after this time, or with 0 at its own limit again. Returns false if it is being ended already. */
 bool watchdog_limit_step(int64 timeout);
 
 /* For the rest of the call. */

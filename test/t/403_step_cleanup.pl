@@ -232,6 +232,8 @@ $id = run('patient', sprintf($limited, '{"max_attempts": 4}', "RAISE 'busy'"));
 is(ends_as('patient', $id, 'completed'), 'gave up after 4', "a step has more attempts than its job's two, and only the last error can be caught");
 run('hasty', sprintf($limited, '{"max_attempts": 1, "time_limit": "10 ms"}', 'PERFORM pg_sleep(3600)'));
 like(dead('hasty'), qr/^\|1\|step "call" has exceeded its time limit/, 'a step has fewer, and a time limit');
+run('defiant', sprintf($limited, '{"max_attempts": 1, "time_limit": "10 ms"}', 'PERFORM pg_sleep(3600)') =~ s/raise_exception THEN/query_canceled THEN PERFORM step(job, 'refund');/r);
+like(dead('defiant'), qr/^\|1\|step "call" has exceeded its time limit/, 'which the function cannot catch');
 $id = run('beyond', sprintf($limited, '{"max_attempts": 1}', "RAISE 'busy'") . q{PERFORM 1 / (nextval('calls') - 2);});
 is(ends_as('beyond', $id, 'completed'), 'gave up after 3', "an error after the step's last attempt has the job's attempts");
 run('unsaved', q{IF begins(job, 'a', '{"max_attempts": 1}') <> 'waiting' THEN PERFORM begins(job, 'b', '{"max_attempts": 1}'); END IF;});

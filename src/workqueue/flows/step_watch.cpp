@@ -132,9 +132,12 @@ raise_if_decided(StepWatch *watch)
 		if (watch->retried == nullptr && write.is_retried && !TransactionIdIsCurrentTransactionId(write.xid))
 			watch->retried = write.error;
 	if (watch->strayed != nullptr)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("%s", watch->strayed),
-						errhint("Branch only on what a saved error keeps, and guard new or removed steps with "
-								"queen.had_passed(). Then retry the job.")));
+		ereport(
+			ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("%s", watch->strayed),
+			 errhint(
+				 "Branch only on what a saved error keeps, put conditions that steps change inside steps, and guard new or removed steps with "
+				 "queen.had_passed(). Then retry the job.")));
 	if (watch->retried != nullptr)
 		ReThrowError(watch->retried);
 }
@@ -294,6 +297,17 @@ step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *rec
 }
 
 void
+step_watch_time_out(StepWatch *watch, ErrorData *error)
+{
+	const StepWatch::Limited &step = watch->limited;
+
+	error->message =
+		psprintf("step \"%s\" has exceeded its time limit of %s", step.step, interval_text(step.limits.time));
+	error->hint = nullptr;
+	watch->counted.is_past &= !watch->counted.is(step.job, step.step);
+}
+
+void
 step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt)
 {
 	const core::Uuid key = uuid_from_datum(UUIDPGetDatum(id));
@@ -345,11 +359,8 @@ step_watch_reach(const JobRef &job, const char *step)
 	if (watch->reached.table != nullptr)
 		(void) watch->reached.enter(hash_of_step(job, step));
 	watch->counted.is_past |= watch->counted.step != nullptr && !watch->counted.is(job, step);
-	if (watch->limited.limits.time != 0 && !watch->limited.is(job, step))
-	{
-		(void) watch->limit_time(0);
+	if (watch->limited.limits.time != 0 && !watch->limited.is(job, step) && watch->limit_time(0))
 		watch->limited = {};
-	}
 }
 
 void
@@ -389,9 +400,9 @@ step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, 
 		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 						errmsg("the option \"time_limit\" works only in a SQL handler"),
 						errhint("A worker must stop its own steps.")));
-	if (watch == nullptr || (limits.max_attempts == 0 && limits.time == 0))
+	if (watch == nullptr || (limits.max_attempts == 0 && limits.time == 0) || !watch->limit_time(limits.time))
 		return;
-	watch->limited = {job, MemoryContextStrdup(watch->context, step), limits, is_last, watch->limit_time(limits.time)};
+	watch->limited = {job, MemoryContextStrdup(watch->context, step), limits, is_last};
 	if (limits.max_attempts != 0)
 		watch->counted = watch->limited;
 }

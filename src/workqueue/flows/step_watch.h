@@ -77,7 +77,6 @@ struct StepWatch
 		const char *step;
 		StepLimits limits;
 		bool is_last;
-		bool times_out_first;
 		bool is_past; /* the function has gone on, or has caught its error */
 
 		bool
@@ -90,7 +89,7 @@ struct StepWatch
 	MemoryContext context;
 	const char *queue;
 	uint64 (*count_pushes)();		/* which write only at the commit */
-	bool (*limit_time)(int64 time); /* 0 lifts it; returns whether it ends before the call's own limit */
+	bool (*limit_time)(int64 time); /* 0 lifts it; returns false if the call has timed out */
 	void (*ignore_cancellations)();
 	TimestampTz began_at;
 	int nest_level;
@@ -124,6 +123,9 @@ void step_watch_check_wait(StepWatch *watch);
 
 /* After any call: raise what the function must not catch, and refuse to complete a job that has left its way. */
 void step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt);
+
+/* The step's time limit has ended the call, even if the function has caught that and gone on. */
+void step_watch_time_out(StepWatch *watch, ErrorData *error);
 
 /* After the call has been rolled back, for each of its jobs: keep what it has asked for. */
 void step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt);
