@@ -43,6 +43,8 @@ def calls(proxy: Server, nodes: list[Session], queues: list[str]) -> None:
     worker.rows("SELECT complete(%s, %s, '7')", *take(worker, a))
     job = take(worker, b)
     check("the needs", worker.value("SELECT result #> '{jobs, 0, result}' FROM await_step(%s, %s, 'needs')", *job), 7)
+    check("begin_step and had_passed",
+          worker.rows("SELECT begin_step(%s, %s, 'paid'), had_passed(%s, %s, 'paid')", *job, *job), [("begun", False)])
     check("save_step", [worker.value("SELECT save_step(%s, %s, 'paid')", *job) for _ in "12"], [True, False])
     children = "SELECT duplicate FROM {}.enqueue_children(%s, %s, 'parts', %s)"
     for session, schema in ((p, "queen_cluster"), (nodes[1], "queen")):

@@ -140,6 +140,8 @@ INSERT INTO calls VALUES
 	(320, 'enqueue_flow', ARRAY['''[]''', '''{}'''], '{jobs,options}'),
 	(321, 'enqueue_children', ARRAY['job()', 'receipt()', '''s''', '''[]''', '''{}'''], '{message_id,receipt,step,jobs,options}'),
 	(322, 'save_step', ARRAY['job()', 'receipt()', '''s''', '''1''', '''{}'''], '{message_id,receipt,step,result,options}'),
+	(322, 'begin_step', ARRAY['job()', 'receipt()', '''s''', '''{}'''], '{message_id,receipt,step,options}'),
+	(322, 'had_passed', ARRAY['job()', 'receipt()', '''s''', '''{}'''], '{message_id,receipt,name,options}'),
 	(323, 'await_step', ARRAY['job()', 'receipt()', '''s''', '''1 h''', '''{}'''], '{message_id,receipt,step,timeout,options}'),
 	(324, 'signal_job', ARRAY['''bad work''', 'job()', '''s''', '''1''', '''{}'''], '{queue,message_id,step,result,options}'),
 	(325, 'list_steps', ARRAY['''bad work''', 'job()', '''{}'''], '{queue,message_id,options}'),

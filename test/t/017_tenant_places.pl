@@ -236,7 +236,8 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'messages' THEN '[1]'
 		WHEN 'payload' THEN 'x'
 		WHEN 'jobs' THEN CASE routine WHEN 'enqueue_flow' THEN '[{"queue": "jobs", "message": 1}]' ELSE '[{"message": 1}]' END
-		WHEN 'step' THEN 's'
+		WHEN 'step' THEN CASE routine WHEN 'begin_step' THEN 'new' ELSE 's' END
+		WHEN 'name' THEN 'n'
 		WHEN 'code' THEN 'cron_paused'
 		WHEN 'writes' THEN '[{"queue": "results", "id": "r", "state": "pending"}]'
 		WHEN 'queues' THEN '{jobs}'
@@ -274,6 +275,7 @@ SELECT DISTINCT p.proname::text AS routine,
 		concat_ws(', ', string_agg(quote_nullable(argument(a.name, p.proname, t)), ', ' ORDER BY a.i) FILTER (WHERE a.i > 0),
 			CASE WHEN p.proname IN ('schedule', 'schedule_bytes') THEN 'delay => ''1 h''' WHEN p.proname = 'declare_cron' THEN '''1'''
 				WHEN p.proname IN ('push_many', 'enqueue_array') THEN '''{1}'''
+				WHEN p.proname = 'begin_step' THEN '''{"cancellable": true}'''
 				WHEN p.proname = 'list_job_causes' THEN '''dead'''
 				WHEN p.proname = 'cancel_jobs' THEN '''ready''' WHEN p.proname IN ('retry_dead', 'delete_dead') THEN 'before => ''infinity'''
 				WHEN p.proname = 'follow' THEN format('after => %L', t.position) END)) AS call
