@@ -322,8 +322,9 @@ queen_await_step(PG_FUNCTION_ARGS)
 	if (waits && strcmp(outcome, "lost") != 0 &&
 		(!is_written || lacks_mark || (all.count > 1 && step.kind != StepKind::needs)))
 		outcome = await(&running, all, wakes_on_any, &step);
-	else if (!waits && failure == 0 && strcmp(outcome, "lost") != 0)
-		step_watch_note_look(running.job, step_name_parse(running.step).base, strcmp(outcome, "absent") == 0);
+	/* a later round is that of a wait */
+	else if (!waits && failure == 0 && strcmp(outcome, "lost") != 0 && step_name_parse(running.step).round == 1)
+		step_watch_note_look(&running, strcmp(outcome, "absent") == 0);
 
 	const bool has_ended = outcome == step.outcome;
 

@@ -133,7 +133,7 @@ begin(RunningJob *running, const Beginning &beginning)
 	if (strcmp(answer, "waiting") == 0)
 		step_watch_note_wait(running->step, true);
 	else
-		step_watch_note_look(job, running->step, !has_failure);
+		step_watch_note_look(running, !has_failure);
 	return answer;
 }
 

@@ -5,7 +5,6 @@
  */
 #include "workqueue/flows/step_watch.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "server/calls/json.h"
@@ -33,37 +32,82 @@ constexpr struct
 				   {"column", &ErrorData::column_name, PG_DIAG_COLUMN_NAME},
 				   {"datatype", &ErrorData::datatype_name, PG_DIAG_DATATYPE_NAME}};
 
+StepWatch::Job *
+job_of(StepWatch *watch, const core::Uuid &id)
+{
+	if (watch->jobs.table == nullptr)
+		watch->jobs.create("queen watched jobs", watch->context);
+	return watch->jobs.enter(id);
+}
+
+StepWatch::Step *
+step_of(StepWatch *watch, const JobRef &job, const char *step)
+{
+	if (watch->steps.table == nullptr)
+		watch->steps.create("queen watched steps", watch->context);
+	return watch->steps.enter((int64) hash_bytes_extended((const unsigned char *) step, (int) strlen(step),
+														  hash_bytes_extended(job.id.bytes, UUID_LEN, 0)));
+}
+
+/* A rollback undoes the latest items, and they are dealt with before another is added. */
+template <typename Item>
+std::span<Item>
+undone(const LocalArray<Item> &items)
+{
+	Item *first = items.end();
+
+	while (first != items.begin() && !TransactionIdIsCurrentTransactionId(first[-1].xid))
+		first--;
+	return {first, items.end()};
+}
+
+/* The last that was raised before its rollback, or null. */
+ErrorData *
+error_of(const StepWatch::Job *job, const StepWatch::Write &write)
+{
+	ErrorData *error = nullptr;
+
+	for (const StepWatch::Raised &raised : job->raised)
+		if (raised.writes > &write - job->writes.items)
+			error = raised.error;
+	return error;
+}
+
 /* PL/pgSQL discards an error before it rolls back, so it is copied while it is raised. */
 void
 copy_raised_error(void *arg)
 {
 	auto *watch = (StepWatch *) arg;
-	const auto is_open = [](const StepWatch::Write &write) {
-		return !write.name.is_failure && TransactionIdIsCurrentTransactionId(write.xid);
-	};
+	ErrorData *error = nullptr;
 
-	for (const StepWatch::Write &write : watch->writes)
-		watch->counted.is_past |= watch->counted.is(write.job, write.name.base) && !is_open(write);
-	if (std::ranges::none_of(watch->writes, is_open) || geterrcode() == ERRCODE_SUCCESSFUL_COMPLETION)
+	if (geterrcode() == ERRCODE_SUCCESSFUL_COMPLETION)
 		return;
 
 	MemoryContext caller = MemoryContextSwitchTo(watch->context);
-	ErrorData *error = CopyErrorData();
 
+	watch->jobs.each([&](StepWatch::Job *job) {
+		const std::span gone = undone(job->writes);
+		const int standing = job->writes.count - (int) gone.size();
+
+		for (const StepWatch::Write &write : gone)
+			watch->counted.is_past |= watch->counted.is(write.job, write.name.base);
+		if (standing > 0 && error == nullptr)
+			error = CopyErrorData();
+		if (standing == 0 || error->elevel != ERROR)
+			return;
+		if (job->raised.count > 0 && job->raised.end()[-1].writes == standing)
+			job->raised.count--;
+		job->raised.append({standing, error});
+	});
+	if (error != nullptr && error->elevel != ERROR)
+		FreeErrorData(error);
 	MemoryContextSwitchTo(caller);
-	if (error->elevel != ERROR)
-		return FreeErrorData(error);
-	for (StepWatch::Write &write : watch->writes)
-		if (is_open(write))
-			write.error = error;
 }
 
 StepName
-next_failure_of(const StepWatch *watch, const JobRef &job, const char *step)
+next_failure_of(StepWatch *watch, const JobRef &job, const char *step)
 {
-	const auto is_earlier = [&](const StepWatch::Failure &it) { return it.job == job && strcmp(it.step, step) == 0; };
-
-	return {step, (int32) std::ranges::count_if(watch->failures, is_earlier) + 1, true};
+	return {step, step_of(watch, job, step)->failures + 1, true};
 }
 
 /* The arrays belong to the call, not to the statement that adds to them. */
@@ -118,19 +162,12 @@ add_saved_names(Jsonb *failure)
 	return 0;
 }
 
-int64
-hash_of_step(const JobRef &job, const char *step)
-{
-	return (int64) hash_bytes_extended((const unsigned char *) step, (int) strlen(step),
-									   hash_bytes_extended(job.id.bytes, UUID_LEN, 0));
-}
-
 void
-raise_if_decided(StepWatch *watch)
+raise_if_decided(StepWatch *watch, const StepWatch::Job *job)
 {
-	for (const StepWatch::Write &write : watch->writes)
-		if (watch->retried == nullptr && write.is_retried && !TransactionIdIsCurrentTransactionId(write.xid))
-			watch->retried = write.error;
+	for (const StepWatch::Write &write : job != nullptr ? undone(job->writes) : std::span<StepWatch::Write>())
+		if (watch->retried == nullptr && write.is_retried)
+			watch->retried = error_of(job, write);
 	if (watch->strayed != nullptr)
 		ereport(
 			ERROR,
@@ -150,7 +187,7 @@ check_way(StepWatch *watch, const JobRef &job, const char *step)
 
 	for (; replay != nullptr && replay->reached < replay->owed.count; replay->reached++)
 		if (const StepWatch::Owed &owed = replay->owed.items[replay->reached];
-			watch->reached.find(hash_of_step(job, owed.step)) == nullptr)
+			!step_of(watch, job, owed.step)->is_reached)
 		{
 			watch->strayed = MemoryContextStrdup(
 				watch->context,
@@ -158,27 +195,8 @@ check_way(StepWatch *watch, const JobRef &job, const char *step)
 						 owed.failed, step_name_shown(owed.step),
 						 step != nullptr ? psprintf("\"%s\"", step_name_shown(step)) : "its end"));
 			watch->has_refused = true;
-			raise_if_decided(watch);
+			raise_if_decided(watch, nullptr);
 		}
-}
-
-StepWatch::Job *
-job_of(StepWatch *watch, const core::Uuid &id)
-{
-	if (watch->jobs.table == nullptr)
-		watch->jobs.create("queen watched jobs", watch->context);
-	return watch->jobs.enter(id);
-}
-
-/* A rollback undoes the latest. Returns the first of those. */
-StepWatch::Seen *
-first_undone(const StepWatch::Job *job)
-{
-	StepWatch::Seen *first = job->seen.end();
-
-	while (first != job->seen.begin() && !TransactionIdIsCurrentTransactionId(first[-1].xid))
-		first--;
-	return first;
 }
 
 void
@@ -205,15 +223,15 @@ write_again(const JobStep &seen)
 void
 restore(StepWatch::Job *job, RunningJob *running)
 {
-	StepWatch::Seen *seen = first_undone(job);
+	const std::span gone = undone(job->seen);
 
-	if (seen == job->seen.end() || !running_job_lock(running, job->compensates))
+	if (gone.empty() || !running_job_lock(running, job->compensates))
 		return;
-	for (; seen != job->seen.end(); seen++)
+	for (StepWatch::Seen &seen : gone)
 	{
-		write_again(seen->step);
-		seen->xid = GetCurrentTransactionId();
-		if (seen->step.has_outcome("cancelled") && job->compensates)
+		write_again(seen.step);
+		seen.xid = GetCurrentTransactionId();
+		if (seen.step.has_outcome("cancelled") && job->compensates)
 			running_job_begin_compensation(running);
 	}
 	running_job_note_steps(running);
@@ -235,10 +253,10 @@ const char *
 step_watch_add_job(StepWatch *watch, const JobRef &job)
 {
 	const LocalArray<JobStep> steps = steps_of_job(job);
+	StepWatch::Job *known = job_of(watch, job.id);
 
-	if (watch->reached.table == nullptr)
-		watch->reached.create("queen steps reached", watch->context);
-	job_of(watch, job.id)->last = way_end(steps);
+	known->has_steps = true;
+	known->last = way_end(steps);
 	return wait_that_woke(steps);
 }
 
@@ -283,8 +301,8 @@ step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *rec
 	StepWatch::Job *job = watch->jobs.find(uuid_from_datum(UUIDPGetDatum(id)));
 	RunningJob running = {id, receipt};
 
-	raise_if_decided(watch);
-	if (job == nullptr || (job->reached == job->owed.count && first_undone(job) == job->seen.end()))
+	raise_if_decided(watch, job);
+	if (job == nullptr || (job->reached == job->owed.count && undone(job->seen).empty()))
 		return;
 	receipt_reader_open(&running.reader);
 	/* it may be waiting, or have a verdict of its own */
@@ -331,8 +349,8 @@ step_watch_is_final(const StepWatch *watch, ErrorData *error)
 	/* a new error may have the same message, such as that of a deadlock */
 	const bool is_replayed = error->funcname != nullptr && strcmp(error->funcname, "step_watch_replay") == 0;
 
-	for (const StepWatch::Failure &failure : watch->failures)
-		if (is_replayed && failure.replayed != nullptr && strcmp(failure.replayed, error->message) == 0)
+	for (const StepWatch::Replayed &failure : watch->replayed)
+		if (is_replayed && strcmp(failure.message, error->message) == 0)
 		{
 			error->hint =
 				psprintf("This failure of step \"%s\" is saved. To run the step again, call "
@@ -356,8 +374,8 @@ step_watch_reach(const JobRef &job, const char *step)
 
 	if (watch == nullptr)
 		return;
-	if (watch->reached.table != nullptr)
-		(void) watch->reached.enter(hash_of_step(job, step));
+	if (const StepWatch::Job *known = watch->jobs.find(job.id); known != nullptr && known->has_steps)
+		step_of(watch, job, step)->is_reached = true;
 	watch->counted.is_past |= watch->counted.step != nullptr && !watch->counted.is(job, step);
 	if (watch->limited.limits.time != 0 && !watch->limited.is(job, step) && watch->limit_time(0))
 		watch->limited = {};
@@ -375,8 +393,7 @@ step_watch_is_replaying(const JobRef &job)
 {
 	const StepWatch::Job *known = current_watch != nullptr ? current_watch->jobs.find(job.id) : nullptr;
 
-	return known != nullptr && known->last != nullptr &&
-		   current_watch->reached.find(hash_of_step(job, known->last)) == nullptr;
+	return known != nullptr && known->last != nullptr && !step_of(current_watch, job, known->last)->is_reached;
 }
 
 bool
@@ -431,8 +448,8 @@ step_watch_next_failure(const JobRef &job, const char *step)
 void
 step_watch_note_failure(const JobRef &job, const char *step)
 {
-	if (StepWatch *watch = current_watch)
-		append_for_call(watch, &watch->failures, {job, MemoryContextStrdup(watch->context, step)});
+	if (current_watch != nullptr)
+		step_of(current_watch, job, step)->failures++;
 }
 
 void
@@ -446,7 +463,7 @@ step_watch_note_seen(const JobStep &step)
 	StepWatch::Job *job = job_of(watch, step.job.id);
 	MemoryContext caller = MemoryContextSwitchTo(watch->context);
 	/* after a look, which restores nothing, it must not hide those that are undone */
-	const bool hides = first_undone(job) != job->seen.end();
+	const bool hides = !undone(job->seen).empty();
 	JobStep copy = step;
 
 	copy.name = pstrdup(step.name);
@@ -467,38 +484,43 @@ step_watch_restore(RunningJob *running)
 void
 step_watch_go_on(RunningJob *running)
 {
-	const JobRef job = running->job;
-	const char *step = running->step;
 	StepWatch *watch = current_watch;
-	const ErrorData *last_error = nullptr;
-	int kept = 0;
 
 	if (watch == nullptr)
 		return;
-	raise_if_decided(watch);
-	step_watch_restore(running);
-	step_watch_reach(job, step);
-	for (StepWatch::Write write : watch->writes)
-	{
-		const bool is_undone = write.job == job && !TransactionIdIsCurrentTransactionId(write.xid);
 
-		if (is_undone && !write.name.is_failure)
+	StepWatch::Job *job = watch->jobs.find(running->job.id);
+	const ErrorData *last_error = nullptr;
+
+	raise_if_decided(watch, job);
+	step_watch_reach(running->job, running->step);
+	if (job == nullptr)
+		return;
+	restore(job, running);
+
+	const std::span gone = undone(job->writes);
+	int kept = job->writes.count - (int) gone.size();
+
+	for (const StepWatch::Write &old : gone)
+	{
+		StepWatch::Write write = old;
+
+		if (!write.name.is_failure)
 		{
+			write.error = error_of(job, old);
 			/* a block's steps are undone together, so a replay fails at the first */
 			if (std::exchange(last_error, write.error) == write.error || write.error == nullptr)
 				continue;
-			write.name = next_failure_of(watch, job, write.name.base);
-			write.next = MemoryContextStrdup(watch->context, step);
-			append_for_call(watch, &watch->failures, {job, write.name.base});
+			write.name = next_failure_of(watch, write.job, write.name.base);
+			write.next = MemoryContextStrdup(watch->context, running->step);
+			step_watch_note_failure(write.job, write.name.base);
 		}
-		if (is_undone)
-		{
-			insert_failure(&write);
-			running_job_note_steps(running);
-		}
-		watch->writes.items[kept++] = write;
+		insert_failure(&write);
+		running_job_note_steps(running);
+		job->writes.items[kept++] = write;
 	}
-	watch->writes.count = kept;
+	job->writes.count = kept;
+	job->raised.count = 0;
 }
 
 void
@@ -523,9 +545,10 @@ step_watch_replay(const JobRef &job, const char *step)
 	const char *hint = saved_text(failure, "hint");
 	const char *failed = MemoryContextStrdup(watch->context, step);
 
-	append_for_call(watch, &watch->failures, {job, failed, message});
+	step_watch_note_failure(job, step);
+	append_for_call(watch, &watch->replayed, {failed, message});
 	/* only the next step, since a function does not say which later ones are inside others */
-	if (saved.next != nullptr && *saved.next != '\0' && watch->reached.table != nullptr)
+	if (saved.next != nullptr && *saved.next != '\0' && job_of(watch, job.id)->has_steps)
 		append_for_call(watch, &job_of(watch, job.id)->owed, {MemoryContextStrdup(watch->context, saved.next), failed});
 	ereport(ERROR, (errcode(MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4])), errmsg("%s", message),
 					detail != nullptr ? errdetail("%s", detail) : 0, hint != nullptr ? errhint("%s", hint) : 0,
@@ -536,7 +559,7 @@ void
 step_watch_note_saved(const JobRef &job, const char *step)
 {
 	if (StepWatch *watch = current_watch; watch != nullptr && GetCurrentTransactionNestLevel() > watch->nest_level)
-		append_for_call(watch, &watch->writes,
+		append_for_call(watch, &job_of(watch, job.id)->writes,
 						{job,
 						 {MemoryContextStrdup(watch->context, step)},
 						 GetCurrentTransactionId(),
@@ -545,13 +568,14 @@ step_watch_note_saved(const JobRef &job, const char *step)
 }
 
 void
-step_watch_note_look(const JobRef &job, const char *step, bool is_absent)
+step_watch_note_look(RunningJob *running, bool is_absent)
 {
 	if (current_watch == nullptr || GetCurrentTransactionNestLevel() <= current_watch->nest_level)
 		return;
-	step_watch_replay(job, step);
+	step_watch_go_on(running);
+	step_watch_replay(running->job, running->step);
 	if (is_absent)
-		step_watch_note_saved(job, step);
+		step_watch_note_saved(running->job, running->step);
 }
 
 void

@@ -33,12 +33,18 @@ struct StepWatch
 		const char *next;
 	};
 
-	/* A failure that this call has met. */
-	struct Failure
+	/* An error that was raised while so many of a job's writes stood. */
+	struct Raised
 	{
-		JobRef job;
+		int writes;
+		ErrorData *error;
+	};
+
+	/* A failure that an earlier call has saved, and this one has raised. */
+	struct Replayed
+	{
 		const char *step;
-		const char *replayed; /* its message, if an earlier call has saved it */
+		const char *message;
 	};
 
 	/* A step that earlier runs went on to. */
@@ -58,16 +64,21 @@ struct StepWatch
 	struct Job
 	{
 		core::Uuid id;
+		bool has_steps;
 		const char *last; /* the furthest step of earlier calls */
 		LocalArray<Owed> owed;
 		int reached; /* of those */
+		LocalArray<Write> writes;
+		LocalArray<Raised> raised; /* since it last went on */
 		LocalArray<Seen> seen;
 		bool compensates; /* it has asked for that in this call */
 	};
 
-	struct Reached
+	struct Step
 	{
-		int64 hash;
+		int64 hash; /* of its job and name */
+		bool is_reached;
+		int32 failures;
 	};
 
 	/* The last step that the function has begun with limits. */
@@ -93,10 +104,9 @@ struct StepWatch
 	void (*ignore_cancellations)();
 	TimestampTz began_at;
 	int nest_level;
-	LocalArray<Write> writes;
-	LocalArray<Failure> failures;
+	LocalArray<Replayed> replayed;
 	LocalHash<Job, core::Uuid> jobs;
-	LocalHash<Reached> reached; /* hashes of the jobs and names that the function has come to */
+	LocalHash<Step> steps;
 	Limited limited;
 	Limited counted;	/* the same, among those with max_attempts */
 	ErrorData *retried; /* this and the next one decide the outcome, even if the function catches their errors */
@@ -174,7 +184,7 @@ void step_watch_replay(const JobRef &job, const char *step);
 void step_watch_note_saved(const JobRef &job, const char *step);
 
 /* A step that has a result is looked up, and saved only after its work. So the look stands for its beginning. */
-void step_watch_note_look(const JobRef &job, const char *step, bool is_absent);
+void step_watch_note_look(RunningJob *running, bool is_absent);
 
 /* 55000 if this wait in "also" had ended before the call, which would then be repeated without end. */
 void step_watch_check_other_wait(const JobStep &step);
