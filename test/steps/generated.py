@@ -18,7 +18,6 @@ SEED, FIRST = int(os.environ.get("SEED", 1)), int(os.environ.get("FIRST", 0))
 COUNT = int(os.environ.get("COUNT", 40))
 AT_ONCE = 12
 QUEUE = "generated"
-ENDED = ("completed", "cancelled", "dead")
 
 
 class Runs:
@@ -58,8 +57,9 @@ class Play:
         self.deadline = time.monotonic() + PATIENCE
         world = {"turn": self.index, "handler": self.handler, "deployed": self.turn.deployed, "stop": self.turn.stop,
                  "answers": self.turn.answers}
+        text = json.dumps(world).replace('"hidden": true', f'"hidden": {json.dumps(not self.turn.corrected)}')
         self.t.sql("""BEGIN; INSERT INTO worlds VALUES (%s, %s)
-            ON CONFLICT ("order") DO UPDATE SET world = excluded.world""", self.order, json.dumps(world))
+            ON CONFLICT ("order") DO UPDATE SET world = excluded.world""", self.order, text)
         try:
             self.id = self.id or self.t.enqueue(QUEUE, self.order)
             for event, *arguments in self.turn.events:
@@ -138,11 +138,12 @@ def advance(play: Play, state: str, error: str | None, runs: list[dict[str, Any]
             raise Failure(f"waited in vain until the job {'rests' if has_run else 'runs'}")
         return False
     play.judge_turn(state, error, runs)
-    if state in ENDED:
+    has_ended = play.turn is play.model.turns[-1]
+    if has_ended:
         play.expect("the bookings", sorted(play.t.bookings(play.order)), sorted(play.model.bookings))
     else:
         play.begin_turn()
-    return state in ENDED
+    return has_ended
 
 
 def generated(t: Shop) -> None:

@@ -17,7 +17,8 @@ DECLINED = 402
 @dataclass
 class Turn:
     """The events wake the job. It runs, mostly once, and comes to rest."""
-    deployed: bool
+    deployed: bool      # the code calls had_passed
+    corrected: bool     # it no longer branches on a hidden status
     events: list[Event] = field(default_factory=list)
     answers: dict[str, list[dict[str, Any]]] = field(default_factory=dict)     # for each call of a step's work
     stop: int | None = None         # the handler postpones the job once it has seen so much
@@ -45,7 +46,7 @@ class Model:
         self.random, self.lacks = random, lacks
         self.rolls_back = lacks("own transactions")     # an error that escapes undoes the whole run
         self.stops = random.choice([1, 1, 0.5, 0.2])    # without a stop, a run does several new things in a row
-        self.turns = [Turn(deployed=self.chance(0.2))]
+        self.turns = [Turn(deployed=self.chance(0.2), corrected=False)]
         self.seen: list[Any] = []
         self.bookings: list[str] = []
         self.late: list[Event] = []             # for the next stop
@@ -93,30 +94,40 @@ class Model:
             self.failed_attempts = 0
         self.in_run = set()
 
-    def may_stray(self) -> None:
-        """A replay begins."""
-        if self.other_way:
-            self.turn.state, self.turn.error = "dead", self.other_way
-            raise End
+    def stray(self) -> None:
+        self.turn.state, self.turn.error, self.other_way = "dead", self.other_way, ""
 
     def run_again(self) -> None:
         """Without an event."""
         self.commit_run()
         self.turn.runs += 1
         self.last_work = None
-        self.may_stray()
+        if self.other_way:
+            self.stray()
+            raise End
 
     def rest(self, state: str) -> None:
         """Ends the turn, and begins the next."""
         self.turn.state, self.turn.seen, self.last_work = state, list(self.seen), None
         self.failed_attempts += state == "retrying"
         is_undone = self.rolls_back and state == "retrying"
-        self.turns.append(Turn(self.turn.deployed or (not (self.is_gate_open or is_undone) and self.chance(0.25))))
+        deploys = not (self.is_gate_open or is_undone) and self.chance(0.25)
+        self.turns.append(Turn(self.turn.deployed or deploys, self.turn.corrected))
         if not is_undone:
             self.commit_run()
             if self.other_way:
-                self.turn.events.append(("nudge",) if state == "waiting" else ("run",))
-            self.may_stray()
+                self.die_and_recover(state)
+
+    def die_and_recover(self, state: str) -> None:
+        """The replay strays. Once the code is corrected, a retry must go on along the first way."""
+        self.turn.events.append(("nudge",) if state == "waiting" else ("run",))
+        self.stray()
+        if state == "retrying":     # the retry would restart the step's attempts
+            raise End
+        self.turns.append(Turn(self.turn.deployed, corrected=True))
+        if state == "waiting":
+            self.turn.events.append(("run",))
+            self.rest(state)
 
     def stop(self) -> None:
         self.turn.stop = len(self.seen)
@@ -126,7 +137,7 @@ class Model:
         self.rest(state)
         self.turn.events += self.late
         self.late = []
-        if may_cancel:
+        if may_cancel and self.turns[-2].state != "dead":
             self.may_cancel()
         self.turn.events.append(("run",))
 
@@ -249,7 +260,7 @@ class Model:
         self.seen.append([step["name"], "failed", "402" if status == DECLINED else "other"])
         self.is_failure_unsaved, self.is_gate_open = status is not None, False
         way, other = step["branches"]["402"], step["branches"]["other"]
-        if status == DECLINED and step["hidden"] and not self.other_way:
+        if status == DECLINED and step["hidden"] and not (self.other_way or self.turn.corrected):
             instead = f'"{other[0]["name"]}"' if "name" in other[0] else "its end"
             self.other_way = (f'after the failure of step "{step["name"]}", an earlier run went on to '
                               f'"{way[0]["name"]}", but this one to {instead}')
