@@ -362,7 +362,7 @@ handle(Round *round, BatchItems items)
 		if (error != nullptr)
 			with_tables([&] {
 				for (const BatchItem &item : items)
-					step_watch_keep(&round->watch, &item.id, &item.lease);
+					step_watch_keep(&round->watch, error, &item.id, &item.lease);
 			});
 		if (my_handler_slot != nullptr)
 			with_tables(handler_reset_session);
@@ -376,6 +376,9 @@ handle(Round *round, BatchItems items)
 	if (error != nullptr && !round->is_broken_off && interruption == Interruption::none &&
 		!step_watch_is_final(&round->watch, error))
 		round->blame = blame_for(round->run, error, &round->batch, items);
+	/* a new session would give the step one attempt more than its own */
+	if (round->blame == Blame::session && round->watch.counted.step != nullptr)
+		round->blame = Blame::message;
 	if (round->is_broken_off)
 		report(round, items_from(round, items), DeliveryEnd::requeue);
 	else if (round->blame != Blame::message)

@@ -225,7 +225,7 @@ my $limited = q{
 	BEGIN
 		IF begins(job, 'call', '%s') = 'waiting' THEN RETURN; END IF;
 		IF step(job, 'call') THEN PERFORM nextval('calls'); %s; END IF;
-	EXCEPTION WHEN raise_exception THEN CALL note(job, 'gave up after ' || currval('calls'));
+	EXCEPTION WHEN raise_exception THEN CALL note(job, 'gave up after ' || pg_sequence_last_value('calls'));
 	END;};
 
 $id = run('patient', sprintf($limited, '{"max_attempts": 4}', "RAISE 'busy'"));
@@ -235,7 +235,7 @@ like(dead('hasty'), qr/^\|1\|step "call" has exceeded its time limit/, 'a step h
 run('defiant', sprintf($limited, '{"max_attempts": 1, "time_limit": "10 ms"}', 'PERFORM pg_sleep(3600)') =~ s/raise_exception THEN/query_canceled THEN PERFORM step(job, 'refund');/r);
 like(dead('defiant'), qr/^\|1\|step "call" has exceeded its time limit/, 'which the function cannot catch');
 $id = run('beyond', sprintf($limited, '{"max_attempts": 1}', "RAISE 'busy'") . q{PERFORM 1 / (nextval('calls') - 2);});
-is(ends_as('beyond', $id, 'completed'), 'gave up after 3', "an error after the step's last attempt has the job's attempts");
+is(ends_as('beyond', $id, 'completed'), 'gave up after 2', "an error after the step's last attempt is retried without the step");
 run('unsaved', q{IF begins(job, 'a', '{"max_attempts": 1}') <> 'waiting' THEN PERFORM begins(job, 'b', '{"max_attempts": 1}'); END IF;});
 like(dead('unsaved'), qr/step "a" has attempts of its own, but was not saved/, 'two steps that are never saved do not loop');
 $id = run('leisurely', q{

@@ -15,9 +15,13 @@ namespace queen
 void
 compensation_mark(MessageRow *row, int32 excused)
 {
+	Jsonb *headers = message_row_headers(row);
+
 	Assert((row->flow & flow_compensates) != 0);
 	row->flow |= flow_cancelled;
-	(void) job_restart_attempts(row, excused);
+	/* a step with attempts of its own may not be cancellable, and must not get more while it has some */
+	if (excused - job_header_count(headers, retries_header) >= job_header_count(headers, step_attempts_header))
+		(void) job_restart_attempts(row, excused);
 	message_set_expiry(row, expires_never);
 }
 

@@ -111,6 +111,7 @@ running_job_begin_compensation(RunningJob *running)
 	if ((row.flow & flow_is_compensating) != 0)
 		return;
 	row.flow |= flow_is_compensating;
+	(void) job_restart_attempts(&row, row.attempts - 1);
 	compensation_mark(&row, row.attempts - 1);
 	replace_row(running, &row);
 }
@@ -127,12 +128,10 @@ running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew
 }
 
 void
-running_job_add_own_attempts(RunningJob *running, int32 of_step)
+running_job_end_limit(RunningJob *running)
 {
-	const int32 own = job_attempts_limit(running->reader.queue.options.max_delivery_attempts,
-										 job_headers_anew(message_row_headers(&running->reader.row)));
-
-	(void) running_job_limit_attempts(running, of_step + own - 1, false);
+	if (MessageRow row = running->reader.row; job_restart_attempts(&row, row.attempts - 1))
+		replace_row(running, &row);
 }
 
 void

@@ -36,8 +36,8 @@ void running_job_begin_compensation(RunningJob *running);
  */
 bool running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew);
 
-/* Let the locked job have its own attempts after those of its step. */
-void running_job_add_own_attempts(RunningJob *running, int32 of_step);
+/* That step has failed for good, so the job has its own attempts again. */
+void running_job_end_limit(RunningJob *running);
 
 /* The locked job has steps now. Unlike the next function, this leaves the reader fit for further calls. */
 void running_job_note_steps(RunningJob *running);

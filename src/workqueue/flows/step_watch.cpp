@@ -90,7 +90,8 @@ copy_raised_error(void *arg)
 		const int standing = job->writes.count - (int) gone.size();
 
 		for (const StepWatch::Write &write : gone)
-			watch->counted.is_past |= watch->counted.is(write.job, write.name.base);
+			if (!write.name.is_failure && watch->counted.is(write.job, write.name.base))
+				watch->counted.caught = error_of(job, write);
 		if (standing > 0 && error == nullptr)
 			error = CopyErrorData();
 		if (standing == 0 || error->elevel != ERROR)
@@ -322,24 +323,33 @@ step_watch_time_out(StepWatch *watch, ErrorData *error)
 	error->message =
 		psprintf("step \"%s\" has exceeded its time limit of %s", step.step, interval_text(step.limits.time));
 	error->hint = nullptr;
-	watch->counted.is_past &= !watch->counted.is(step.job, step.step);
+	if (watch->counted.is(step.job, step.step))
+		watch->counted.caught = nullptr;
 }
 
 void
-step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt)
+step_watch_keep(const StepWatch *watch, const ErrorData *error, const pg_uuid_t *id, const pg_uuid_t *receipt)
 {
 	const core::Uuid key = uuid_from_datum(UUIDPGetDatum(id));
 	const StepWatch::Job *job = watch->jobs.find(key);
 	const bool compensates = job != nullptr && job->compensates;
-	const bool is_past = watch->counted.is_past && watch->counted.job.id == key && watch->retried == nullptr;
+	const StepWatch::Limited &step = watch->counted;
+	/* or the step would be out of attempts, and what makes up for it would have none; a plain RAISE passes its error on */
+	const bool has_failure = step.is_last && step.caught != nullptr && step.job.id == key &&
+							 strcmp(step.caught->message, error->message) != 0;
 	RunningJob running = {id, receipt};
 
-	if (!compensates && !is_past)
+	if (!compensates && !has_failure)
 		return;
 	receipt_reader_open(&running.reader);
-	/* the step's limit is back in the row, but the error is not the step's */
-	if (running_job_lock(&running, compensates) && is_past)
-		running_job_add_own_attempts(&running, watch->counted.limits.max_attempts);
+	if (running_job_lock(&running, compensates) && has_failure)
+	{
+		StepWatch::Write failure = {
+			.job = step.job, .name = {step.step, step.failure, true}, .error = step.caught, .next = off_the_way};
+
+		insert_failure(&failure);
+		running_job_end_limit(&running);
+	}
 	receipt_reader_close(&running.reader);
 }
 
@@ -376,7 +386,6 @@ step_watch_reach(const JobRef &job, const char *step)
 		return;
 	if (const StepWatch::Job *known = watch->jobs.find(job.id); known != nullptr && known->has_steps)
 		step_of(watch, job, step)->is_reached = true;
-	watch->counted.is_past |= watch->counted.step != nullptr && !watch->counted.is(job, step);
 	if (watch->limited.limits.time != 0 && !watch->limited.is(job, step) && watch->limit_time(0))
 		watch->limited = {};
 }
@@ -419,7 +428,8 @@ step_watch_limit(const JobRef &job, const char *step, const StepLimits &limits, 
 						errhint("A worker must stop its own steps.")));
 	if (watch == nullptr || (limits.max_attempts == 0 && limits.time == 0) || !watch->limit_time(limits.time))
 		return;
-	watch->limited = {job, MemoryContextStrdup(watch->context, step), limits, is_last};
+	watch->limited = {job, MemoryContextStrdup(watch->context, step), limits, is_last,
+					  next_failure_of(watch, job, step).round};
 	if (limits.max_attempts != 0)
 		watch->counted = watch->limited;
 }
@@ -517,6 +527,11 @@ step_watch_go_on(RunningJob *running)
 		}
 		insert_failure(&write);
 		running_job_note_steps(running);
+		if (watch->counted.is(write.job, write.name.base))
+		{
+			watch->counted.caught = write.error;
+			running_job_end_limit(running);
+		}
 		job->writes.items[kept++] = write;
 	}
 	job->writes.count = kept;

@@ -88,7 +88,8 @@ struct StepWatch
 		const char *step;
 		StepLimits limits;
 		bool is_last;
-		bool is_past; /* the function has gone on, or has caught its error */
+		int32 failure;	   /* the number that its failure gets */
+		ErrorData *caught; /* by the function */
 
 		bool
 		is(const JobRef &of, const char *name) const
@@ -137,8 +138,8 @@ void step_watch_check_end(StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t
 /* The step's time limit has ended the call, even if the function has caught that and gone on. */
 void step_watch_time_out(StepWatch *watch, ErrorData *error);
 
-/* After the call has been rolled back, for each of its jobs: keep what it has asked for. */
-void step_watch_keep(const StepWatch *watch, const pg_uuid_t *id, const pg_uuid_t *receipt);
+/* After the call has been rolled back, for each of its jobs: keep its request, and a last failure that it has caught. */
+void step_watch_keep(const StepWatch *watch, const ErrorData *error, const pg_uuid_t *id, const pg_uuid_t *receipt);
 
 /* Would each retry of the call end in this error? Then its hint names the way out. */
 bool step_watch_is_final(const StepWatch *watch, ErrorData *error);
