@@ -49,7 +49,7 @@ export class Misplaced extends TypeError {}
 /** @internal */
 export class SavedFailure extends Error {}
 
-/** @internal A replay has taken another way after a failure than an earlier run. */
+/** @internal The handler has left out a step that it owes: after a failure, or in its cleanup. */
 export class Diverged extends Error {}
 
 export function notInstalled(database?: string, extension = 'queen'): string {

@@ -34,7 +34,7 @@ export class Waiting extends Postpone {
   }
 }
 
-/** Thrown by a step or wait in `job.cancellable` once the job is cancelled. The handler may then clean up. */
+/** Thrown by a step or wait in `job.cancellable` once the job is cancelled. Clean up behind that block. */
 export class Cancelled extends Error {
   override name = 'Cancelled';
 
@@ -44,12 +44,10 @@ export class Cancelled extends Error {
   }
 }
 
-/** @internal Is it a `Cancelled`, or caused by one? A group counts only if it hides no other failure. */
-export function isCancellation(thrown: unknown, depth = 5): boolean {
-  if (thrown instanceof Cancelled) return true;
-  const parts: unknown[] = thrown instanceof AggregateError && thrown.errors.length
-    ? thrown.errors : [Object.getOwnPropertyDescriptor(Object(thrown), 'cause')?.value];
-  return depth > 0 && parts.every((part) => isCancellation(part, depth - 1));
+/** @internal Is it a `Cancelled`, or a group of nothing else? */
+export function isCancellation(thrown: unknown): boolean {
+  return thrown instanceof Cancelled
+    || (thrown instanceof AggregateError && thrown.errors.length > 0 && thrown.errors.every(isCancellation));
 }
 
 function errorArguments(reason: unknown): [string, ErrorOptions?] {

@@ -1,66 +1,45 @@
-/** The options `cancelAt` and `timeOut` of `runJobs`. */
+/** The options `cancelAt` and `timeOut` of `runJobs`. A later round of a wait has a label such as "approval#2". */
 import { AssertionError } from 'node:assert';
 import type { AdminCalls } from './sql/admin';
-import type { Position } from './sql/consumer';
-import type { TestEvents } from './worker/source';
-import { labelOf } from './worker/way';
 
 /** A loop of shorter waits beside the named one would never let that become due. */
 const MAX_TIMEOUTS = 100;
 
-const isNamed = (position: Position, name?: string) => position.step === name || labelOf(position) === name;
-
-/** Each option acts once on each job. */
-export class NamedEvents implements TestEvents {
+export class TestEvents {
   readonly cancelled = new Set<string>();
-  /** The step or wait of each job that is timed out, and how often that was tried. */
-  private readonly timedOut = new Map<string, { label: string; tries: number }>();
-  private readonly unmet: Set<string>;
+  /** How often each job was timed out. */
+  private readonly timeouts = new Map<string, number>();
 
   constructor(
     private readonly admin: AdminCalls, private readonly cancelAt?: string, private readonly timeOut?: string,
-  ) {
-    this.unmet = new Set([cancelAt, timeOut].filter((name) => name !== undefined));
-    for (const name of this.unmet) {
-      if (typeof name !== 'string') throw new TypeError('cancelAt and timeOut take the name of a step or wait');
-    }
-  }
+  ) {}
 
-  note(position: Position): void {
-    for (const name of this.unmet) if (isNamed(position, name)) this.unmet.delete(name);
-  }
-
-  async cancels(queue: string, id: string, position: Position): Promise<boolean> {
-    if (!isNamed(position, this.cancelAt) || this.cancelled.has(id)) return false;
+  /** The job is at a step or wait that is not written. Returns whether that has cancelled it. */
+  async cancels(queue: string, id: string, label: string): Promise<boolean> {
+    if (label !== this.cancelAt || this.cancelled.has(id)) return false;
     this.cancelled.add(id);
     await this.admin.cancelJob(queue, id);
     return true;
   }
 
-  timesOut(id: string, step: string): boolean {
-    if (step !== this.timeOut || this.timedOut.has(id)) return false;
-    this.timedOut.set(id, { label: step, tries: 1 });
+  timesOut(id: string, label: string): boolean {
+    if (label !== this.timeOut) return false;
+    const count = (this.timeouts.get(id) ?? 0) + 1;
+    if (count > MAX_TIMEOUTS) throw new AssertionError({ message: `"${label}" is timed out again and again` });
+    this.timeouts.set(id, count);
     return true;
   }
 
   /** Acts on the jobs that wait. run_job ends the wait that is due first, which may be another. */
   async reachWaits(queue: string): Promise<void> {
     if (this.cancelAt === undefined && this.timeOut === undefined) return;
-    for (const { id, step: label } of await this.admin.openWaits(queue)) {
-      const [, step = label, round = 1] = /^(.*)#(\d+)$/s.exec(label) ?? [];
-      const position = { step, round: Number(round) };
-      this.note(position);
-      if (await this.cancels(queue, id, position) || !isNamed(position, this.timeOut)) continue;
-      const first = this.timedOut.get(id) ?? { label, tries: 0 };
-      this.timedOut.set(id, first);
-      if (first.label !== label) continue;
-      if (++first.tries > MAX_TIMEOUTS) throw new AssertionError({ message: `"${label}" is never due first` });
-      await this.admin.runJob(queue, id);
+    for (const { id, label } of await this.admin.openWaits(queue)) {
+      if (!await this.cancels(queue, id, label) && this.timesOut(id, label)) await this.admin.runJob(queue, id);
     }
   }
 
   check(): void {
-    const [name] = this.unmet;
-    if (name !== undefined) throw new AssertionError({ message: `no job came to a step or wait "${name}"` });
+    const name = (this.cancelled.size ? undefined : this.cancelAt) ?? (this.timeouts.size ? undefined : this.timeOut);
+    if (name !== undefined) throw new AssertionError({ message: `no job came to an unfinished step or wait "${name}"` });
   }
 }

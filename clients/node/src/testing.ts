@@ -18,7 +18,7 @@ import { executorOf, type Execute } from './sql/database';
 import { isDatabase, type Database } from './sql/drivers';
 import { sql } from './sql/statement';
 import type { Open } from './sql/transactions';
-import { NamedEvents } from './test-events';
+import { TestEvents } from './test-events';
 import type { ClusterNode, JobInfo, QueenOptions } from './types';
 import { declarationOf, errorOf } from './worker/declaration';
 import { groupIntoRuns } from './worker/grouping';
@@ -125,7 +125,7 @@ export interface RunJobsOptions {
   throwErrors?: boolean;
   /** Cancels each job that comes to this step or wait, unless that is saved or has ended. */
   cancelAt?: string;
-  /** Times out this wait of each job, or fails this step as its time limit would. */
+  /** Times out this wait, or fails each attempt of this step as if its work had stopped at its limit. */
   timeOut?: string;
 }
 
@@ -159,7 +159,7 @@ export async function runJobs<Queues>(
   const execute = executorOf(transaction);
   const calls = new WorkerCalls(execute, { worker: null });
   const admin = new AdminCalls(execute);
-  const events = new NamedEvents(admin, cancelAt, timeOut);
+  const events = new TestEvents(admin, cancelAt, timeOut);
   const { middleware, log, failures, sources: own } = worker.settingsFor({ queues });
   const node = nodeWithin(transaction);
   const test = { transaction, open: oneByOne((work) => node.transaction(work)), events };

@@ -34,9 +34,9 @@ const order = (ran) => async (job) => {
   } catch (error) {
     if (!(error instanceof Cancelled)) throw error;
     ran.push(error.message.split('"')[1]);
-    await job.cancellable(() => step('refund'));
+    await step('refund');
     await job.sleep('cool', '1 day');
-    throw new Error('refunded', { cause: new AggregateError([error]) });
+    throw new AggregateError([error]);
   }
 };
 
@@ -108,24 +108,89 @@ test('a replay meets a cancellation at the same try of a step', () => {
   });
 });
 
-test('no branch of a cancelled block goes on beside the refund, but each finishes its own cleanup', () => {
+/** A job that is cancelled after its first step, and then comes to `rest`. */
+const cancelled = (rest, scenario) => {
+  let cancel;
+  return simulate(async (job) => {
+    await job.cancellable(() => job.step('charge', () => cancel()));
+    return rest(job);
+  }, (given) => {
+    cancel = () => given.client.cancelJob(given.queue, given.id);
+    return scenario(given);
+  });
+};
+const inBlock = (job, name) => job.cancellable(() => job.step(name, assert.fail));
+const turns = async () => { for (let i = 0; i < 20; i++) await nextTurn(); };
+
+test('each later step in a block is cancelled too, in every branch, and nothing is saved for it', () => cancelled(
+  (job) => job.cancellable(async () => {
+    await job.step('mail', assert.fail).catch(ignore);
+    await Promise.allSettled([job.step('pack', assert.fail), inBlock(job, 'label')]);
+    await job.step('ship', assert.fail);
+  }).finally(() => job.step('refund', ignore).then(() => job.sleep('cool', '1 day'))),
+  async ({ run, client, queue, id }) => {
+    await run();
+    assert.deepEqual((await client.listSteps(queue, id)).map(({ step }) => step), ['charge', 'mail', 'refund', 'cool']);
+    assert.equal((await run({ scheduled: true })).outcome, 'cancelled');
+  }));
+
+test('a refund that its block has skipped makes a dead letter', () => cancelled(
+  (job) => job.cancellable(() => job.step('ship', assert.fail).catch(() => job.step('refund', assert.fail))),
+  async ({ run }) => {
+    const { outcome, error } = await run(quietly);
+    assert.equal(outcome, 'dead');
+    assert.match(error, /step "refund" is inside a cancellable block, so the cancellation has skipped it\nMove the/);
+  }));
+
+test('a branch that was busy at the cancellation makes no dead letter', () => {
+  const told = gate();
+  return simulate((job) => job.cancellable(() => Promise.allSettled([
+    job.step('pack', () => told).then(() => job.step('ship', assert.fail)),
+    job.step('label', ignore).then(() => job.step('mail', assert.fail)).finally(told.open),
+  ])), async ({ run }) => assert.equal((await run({ cancelAt: 'mail' })).outcome, 'cancelled'));
+});
+
+/** Two items that clean up for themselves. The second gets its `Cancelled` only after that of the first has escaped. */
+function saga(job, cleanUp) {
+  const escaped = gate();
+  const second = job.cancellable(() => escaped.then(turns).then(() => job.step('ship b', assert.fail)));
+  return Promise.all([inBlock(job, 'ship a'), second.catch((error) => cleanUp().then(() => fail(error)))])
+    .finally(escaped.open);
+}
+
+test('a Cancelled that escapes lets the other branches clean up, also after a failure and with a wait', () => {
   const ran = [];
-  return simulate((job) => {
-    const refunding = gate();
-    const step = (name) => job.step(name, () => { ran.push(name); });
-    const reserve = (item) => job.sleep(item, '1 day').catch(async (error) => {
-      if (error instanceof Waiting) throw error;
-      await step(`release ${item}`);
-      if (item === 'b') await step('apologize').then(() => step('log'));
-      throw error;
-    });
-    return job.cancellable(() => Promise.all([reserve('a'), reserve('b'), refunding.then(() => step('ship'))]))
-      .catch((error) => (error instanceof Cancelled ? step('refund').then(refunding.open) : fail(error)));
-  }, async ({ run }) => {
-    assert.equal((await run({ cancelAt: 'a' })).outcome, 'cancelled');
-    assert.deepEqual(ran.sort(), ['apologize', 'log', 'refund', 'release a', 'release b']);
+  return cancelled((job) => saga(job, async () => {
+    await job.step('refund', fail).catch(() => job.step('voucher', () => ran.push('voucher')));
+    await job.sleep('cool', '1 day');
+    await job.step('mail', () => ran.push('mail'));
+  }), async ({ run }) => {
+    assert.equal((await run()).outcome, 'waiting');
+    assert.deepEqual([(await run({ scheduled: true })).outcome, ran], ['cancelled', ['voucher', 'mail']]);
   });
 });
+
+test("another branch's failed refund fails the attempt, and is not saved", async () => {
+  const handlers = [
+    (job) => saga(job, () => job.step('refund', fail)),
+    (job) => saga(job, () => job.step('refund', fail)).catch(ignore),
+    (job) => saga(job, () => {
+      const refund = job.step('refund', fail);
+      return Promise.all([refund, refund.catch(turns).then(() => job.step('mail', assert.fail))]);
+    }),
+  ];
+  for (const handler of handlers) {
+    await cancelled(handler, async ({ run, client, queue, id }) => {
+      const { outcome, error } = await run(quietly);
+      assert.deepEqual([outcome, /declined/.test(error)], ['failed', true]);
+      assert.ok((await client.listSteps(queue, id)).every(({ step }) => step !== 'refund'));
+    });
+  }
+});
+
+test('a cleanup does not wait for the loser of its race', () => cancelled(
+  (job) => inBlock(job, 'ship').finally(() => Promise.race([job.waitForSignal('ok'), job.step('refund', ignore)])),
+  async ({ run }) => assert.equal((await run()).outcome, 'cancelled')));
 
 test('a cleanup can wait again for the signal whose wait was cancelled', () => simulate(
   (job) => job.cancellable(() => job.waitForSignal('go'))
@@ -141,11 +206,15 @@ test('a wait whose signal came early asks for cleanup', () => simulate(async (jo
   assert.equal((await run({ cancelAt: 'charge' })).outcome, 'waiting');
 }));
 
-test('a failed refund is retried, and so is a Cancelled that no step has thrown', async () => {
-  await simulate((job) => job.cancellable(() => job.step('charge', ignore).then(() => job.step('ship', ignore)))
-    .catch((error) => fail(new AggregateError([error, new Error('no refund')]))), async ({ run }) => {
-    assert.equal((await run({ cancelAt: 'ship', ...quietly })).outcome, 'failed');
-  });
+test('an error or verdict with a Cancelled in it is retried, and so is one that no step has thrown', async () => {
+  for (const end of [
+    (cause) => fail(new AggregateError([cause, new Error('no refund')])),
+    (cause) => fail(new Error('no refund', { cause })),
+    (cause, job) => job.retry(0, cause),
+  ]) {
+    await cancelled((job) => inBlock(job, 'ship').catch((error) => end(error, job)),
+      async ({ run }) => assert.equal((await run(quietly)).outcome, 'failed'));
+  }
   await simulate(() => fail(new Cancelled()), async ({ run }) => assert.equal((await run(quietly)).outcome, 'failed'));
 });
 
@@ -199,6 +268,30 @@ test("a step's attempts replace the job's, and the handler sees only the last er
   assert.deepEqual([seen, lasts, await effects()], [[true, true, true, 'try 4'], [false, false, true], ['refund']]);
 });
 
+const beside = (job, work) => job.step('mail', work, { maxAttempts: 3 });
+const lastAttempts = {
+  'another step saves beside it': ['dead', (job, payout) => payout(() => beside(job, ignore))],
+  'the handler postpones': ['completed', (job, payout, runs) => payout().catch(() => runs > 1 || job.postpone(0))],
+  'it asks for a retry': ['completed', (job, payout, runs) => payout().catch((e) => runs > 1 || job.retry(0, e))],
+  'another step has failed first': ['completed', (job, payout, runs) => {
+    const begun = gate();
+    const mail = beside(job, () => runs > 1 || begun.then(() => fail()));
+    return Promise.allSettled([mail, payout(() => { begun.open(); return mail.catch(ignore); })]).then(ignore);
+  }],
+};
+for (const [name, [state, handler]] of Object.entries(lastAttempts)) {
+  test(`a step's last attempt is its last, also if ${name}`, async (t) => {
+    let [runs, payouts] = [0, 0];
+    const { ends } = await start(t, (job) => handler(job, (first) => job.step('payout', async () => {
+      payouts++;
+      await first?.();
+      fail();
+    }, { maxAttempts: 1 }), ++runs), { queueOptions: { retry_delay: '0' } });
+    await ends(state);
+    assert.equal(payouts, 1);
+  });
+}
+
 test('a step that fails its job has no further attempt', () => simulate(
   (job) => job.step('charge', () => fail(job.fail('stolen card')), { maxAttempts: 3 }),
   async ({ run }) => assert.equal((await run(quietly)).outcome, 'dead')));
@@ -221,7 +314,8 @@ test('a step that ignores its time limit fails the attempt, and is not compensat
   async ({ run }) => assert.match((await run(quietly)).error, /^Timeout: step "charge" took longer/)));
 
 test('bad limits are refused before the work', async () => {
-  const bad = [{ maxAttempts: 0 }, { maxAttempts: '3' }, { timeLimit: 0 }, { timeLimit: 'long' }, { tries: 1 }];
+  const bad = [0, '3', 32_768].map((maxAttempts) => ({ maxAttempts }))
+    .concat({ timeLimit: 0 }, { timeLimit: 'long' }, { tries: 1 });
   for (const options of bad) {
     await simulate((job) => job.step('a', assert.fail, options).catch(ignore), async ({ run }) => {
       assert.match((await run(quietly)).error, /must be an integer|not a duration|unknown option/);
@@ -293,33 +387,36 @@ for (const [name, [options, request]] of Object.entries(clients)) {
   test(`a saved error keeps the response of ${name}, and no credentials`, options, async (t) => {
     const server = createServer((_, response) => {
       response.writeHead(402, { 'retry-after': '7', 'set-cookie': 'session=hunter2', connection: 'close' });
-      response.end(JSON.stringify({ code: 'declined', page: 'x'.repeat(100_000) }));
+      response.end(JSON.stringify({ code: 'declined' }));
     });
     await once(server.listen(0, '127.0.0.1'), 'listening');
     t.after(() => { server.close(); server.closeAllConnections(); });
     const { error: { response }, json } = await replayed(() => request(`http://127.0.0.1:${server.address().port}`));
     assert.deepEqual([response.status, response.headers.get('Retry-After'), response.data],
       [402, '7', name === 'axios' ? { code: 'declined' } : undefined]);
-    assert.doesNotMatch(json, /hunter2|xxx/);
+    assert.doesNotMatch(json, /hunter2/);
   });
 }
 
-test("a saved error keeps getters, sets, small objects and a database's fields", async () => {
-  class Money { cents = 5; shop = new (class Shop { key = 'hunter2'; })(); }
+test('a saved error keeps its plain fields, getters and sets, and enters no other object', async () => {
+  class User {
+    email = 'hunter2';
+  }
   class Declined extends Error {
     #reason = 'stolen';
     get reason() { return this.#reason; }
     get late() { return Promise.reject(new Error('a getter')); }
+    get account() { return { card: 'hunter2' }; }
   }
-  const kept = { flags: new Set(['a']), sizes: new Map([[1, new Date(7)]]), limit: Infinity, rows: [{ none: null }] };
-  const loop = { status: 402, password: 'hunter2', dsn: 'postgres://app:hunter2@db' };
-  loop.self = loop;
+  const kept = { authorizationId: 'auth_1', config: { method: 'card', token: 7 }, flags: new Set(['a']) };
+  const response = { status: 502, statusText: 'x'.repeat(20_000), get body() { return 'hunter2'; }, json() {} };
   const cause = await pool.query('SELECT (-1)::information_schema.cardinal_number').catch((error) => error);
-  const { error, json } = await replayed(() => fail(Object.assign(new Declined('no', { cause }), {
-    kept, loop, due: new Money(), config: { method: 'GET', body: 'hunter2' },
+  const { error, json } = await replayed(() => fail(Object.assign(new Declined('no', { cause }), kept, {
+    response, user: new User(), url: new URL('file:///?key=hunter2'), headers: new Headers({ cookie: 'hunter2', a: 1 }),
   })));
   assert.ok(error instanceof Declined);
-  assert.deepEqual([error.reason, error.kept, error.loop, error.due], ['stolen', kept, { status: 402 }, { cents: 5 }]);
+  for (const [name, value] of Object.entries(kept)) assert.deepEqual(error[name], value);
+  assert.deepEqual([error.reason, error.response, error.headers.get('A')], ['stolen', { status: 502 }, '1']);
   assert.deepEqual([error.cause.code, error.cause.constraint], ['23514', cause.constraint]);
   assert.doesNotMatch(json, /hunter2/);
 });

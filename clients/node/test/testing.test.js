@@ -133,15 +133,18 @@ test('runJobs completes nothing whose own transaction has rolled back', () => wi
   await assertEnqueued(tx, jobs, 'undone');
 }));
 
-test('timeOut ends one wait of a job in each call, or a step', () => simulate(async (job) => job.message === 1 && [
+test('timeOut ends the named round of a wait, or each try of a step', () => simulate(async (job) => job.message === 1 && [
   (await job.children('parts', [{ message: 2 }]))[0].state,
   await job.waitForSignal('approval', { timeout: '1 day' }),
   await job.waitForSignal('approval', { timeout: '1 day' }),
   await job.waitForSignal('go'),
-  await job.step('charge', assert.fail).catch(({ name }) => name),
+  await job.step('charge', assert.fail).catch(() => job.step('charge', assert.fail)).catch(({ name }) => name),
 ], async ({ run, signal }) => {
   for (const timeOut of ['parts', 'approval', 'approval#2']) assert.equal((await run({ timeOut })).outcome, 'waiting');
-  await assert.rejects(run({ cancelAt: 'typo' }), /no job came to a step or wait "typo"/);
+  for (const options of [{ cancelAt: 'typo' }, { cancelAt: 'parts' }, { timeOut: 'approval' }]) {
+    await signal('nudge');
+    await assert.rejects(run(options), /no job came to an unfinished step or wait "/);
+  }
   await signal('go');
   assert.deepEqual((await run({ timeOut: 'charge' })).result, ['unfinished', null, null, true, 'StepTimeout']);
 }));

@@ -23,13 +23,13 @@ export class AdminCalls extends Calls {
   }
 
   /** A later round has a name such as "approval#2". */
-  async openWaits(queue: string): Promise<{ id: string; step: string }[]> {
+  async openWaits(queue: string): Promise<{ id: string; label: string }[]> {
     const waits = [];
     for (const { id, state } of await this.waitingJobs(queue, undefined)) {
       const steps = state !== 'waiting' ? [] : await this.values(sql`
         SELECT step AS value FROM queen.list_steps(${queue}, ${id}::uuid, '{"only": "steps"}')
         WHERE state = 'waiting'`);
-      waits.push(...steps.map((step) => ({ id, step })));
+      waits.push(...steps.map((label) => ({ id, label })));
     }
     return waits;
   }

@@ -14,13 +14,14 @@ export interface Call {
   isCancellable?: true;
   /** It is a step with `maxAttempts` that has begun. */
   hasOwnAttempts?: true;
+  isLastAttempt?: boolean;
   /** It comes from the work of a step. */
   isNested?: boolean;
   /** It is nested, or has run beside another call, so a replay need not come to it. */
   isAside?: true;
-  /** It has met a cancellation, or comes from a block that has. */
+  /** It has begun outside of any block, after a cancellation. */
   isCleanup?: boolean;
-  /** The failure or cleanup in whose turn it was made, and so by the code that has got that answer. */
+  /** The failure in whose turn it was made, and so by the code that has got that error. */
   follows?: Call;
   /** It is a wait whose promise the handler has neither awaited nor passed to `Promise.all` or the like. */
   isUnheeded?: boolean;
@@ -106,7 +107,7 @@ export class Branches {
   hasOvertaken = false;
   /** The waits were unwound although a branch may still have been busy. */
   wasImpatient = false;
-  /** The failure or cleanup that was answered in this turn. */
+  /** The failure that was answered in this turn. */
   justAnswered?: Call;
   private readonly open = new Set<Call>();
   private readonly order = new Order();
@@ -130,8 +131,8 @@ export class Branches {
     return this.held.size > 0;
   }
 
-  get hasUnheededWait(): boolean {
-    return find(this.held, (call) => call.isUnheeded) !== undefined;
+  holds(test: (wait: Call) => unknown): boolean {
+    return find(this.held, test) !== undefined;
   }
 
   hasRival(wait: Call): boolean {
@@ -180,9 +181,12 @@ export class Branches {
     this.held.clear();
   }
 
-  /** Ends when all calls are answered. */
-  async settled(): Promise<void> {
-    if (!this.isEmpty) await new Promise<void>((resolve) => { this.onSettled = resolve; });
+  /** Ends when all calls are answered, and no branch is known to be busy between two of them. */
+  settled(isBusy: () => boolean): Promise<void> {
+    return new Promise((resolve) => {
+      this.onSettled = () => { if (!isBusy()) resolve(); };
+      if (this.isEmpty) this.onSettled();
+    });
   }
 
   /** Looks for a call to answer in the next turn. */
@@ -198,7 +202,7 @@ export class Branches {
 
   private advance(): void {
     // No step may pass a wait whose `await` was forgotten.
-    if (this.hasUnheededWait) this.onStuck();
+    if (this.holds((call) => call.isUnheeded)) this.onStuck();
     const first = this.order.first() ?? find(this.open, (call) => !call.unwind && !this.paused.has(call));
     if (first?.answer) {
       this.open.delete(first);
@@ -207,7 +211,7 @@ export class Branches {
       this.atLarge = this.isEmpty ? 0 : this.atLarge + 1;
       first.onAnswer?.();
       first.answer();
-      if (first.hasFailed || first.isCleanup) {
+      if (first.hasFailed) {
         this.justAnswered = first;
         // This runs when no promise has anything left to do in this turn.
         queueMicrotask(() => { process.nextTick(() => { this.justAnswered = undefined; }); });

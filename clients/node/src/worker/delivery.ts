@@ -151,7 +151,7 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
 
   /**
    * Runs `work`, in which a new step or an unfinished wait throws `Cancelled` once the job is cancelled. From the first
-   * such call on, `cancelJob` lets the job clean up instead of ending it.
+   * such call on, `cancelJob` lets the job clean up, behind the block, instead of ending it.
    */
   cancellable<Result>(work: () => Result): Promise<Awaited<Result>> {
     return this.steps.cancellable(work) as Promise<Awaited<Result>>;

@@ -228,7 +228,7 @@ export class JobRun extends Run<JobLease> implements StepHost {
     const ending = await this.call(jobs);
     const hasSteps = jobs.some((job) => job.usedSteps);
     if (hasSteps) {
-      const settled = Promise.all(jobs.map(async (job) => job.usedSteps?.end(ending, job.verdict !== undefined)));
+      const settled = Promise.all(jobs.map(async (job) => job.usedSteps?.end(ending)));
       // Steps that run beside a wait or an error would otherwise be repeated.
       if (!this.abort.reason) await this.supervise(() => settled);
     }
@@ -241,9 +241,7 @@ export class JobRun extends Run<JobLease> implements StepHost {
       const lease = started[i] as JobLease;
       const job = jobs[i] as Job;
       job.close();
-      if (job.verdict?.outcome === 'retry') job.usedSteps?.noteError(job.verdict.cause);
-      else if (!job.verdict && 'error' in ending) job.usedSteps?.noteError(ending.error);
-      else if (!job.verdict) job.usedSteps?.noteCompletion();
+      job.usedSteps?.conclude(ending);
       if (job.usedSteps?.hasExited) continue;
       const { reason } = lease.abort;
       lease.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
@@ -257,7 +255,7 @@ export class JobRun extends Run<JobLease> implements StepHost {
       }
     }
     if (resumed.length) await Promise.all(resumed);
-    if (hasSteps) for (const { usedSteps } of jobs) if (usedSteps?.hasExited) await usedSteps.leave();
+    if (hasSteps) for (const { usedSteps } of jobs) await usedSteps?.leave();
     if (this.source.codec) await this.sealResults(this.source.codec);
   }
 

@@ -1,9 +1,9 @@
 /** What a step has thrown, as JSON, and as a replay throws it again. */
 import { isDeepStrictEqual } from 'node:util';
-import { isNativeError } from 'node:util/types';
+import { isDate, isNativeError, isPromise, isSet } from 'node:util/types';
 import { warnOnce } from '../checks';
-import { describe } from '../errors';
-import { fieldsOf, isLiteral, restore, ValueSaver } from './saved-values';
+import { toJson } from '../encoding';
+import { describe, ignore } from '../errors';
 
 export interface SavedError {
   /** A line for people. */
@@ -13,15 +13,38 @@ export interface SavedError {
   fields?: Record<string, unknown>;
   /** The fields that are errors, such as `cause`, or lists of them. */
   inner?: Record<string, SavedError | SavedError[]>;
-  /** Only in errors that 1.3 or 1.4 has saved. */
   dates?: Record<string, number>;
+  sets?: Record<string, unknown[]>;
+  /** The fields that are HTTP responses, and the headers of a response or of the error itself. */
+  responses?: Record<string, Parts>;
+  headers?: Record<string, unknown>;
   value?: unknown;
 }
 
+type Parts = Omit<SavedError, 'error'>;
+
+const MAX_FIELD_LENGTH = 16_000;
 const MAX_ERRORS = 100;
 const BUILT_IN = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URIError, EvalError, AggregateError];
+/** The other fields of a response lead to its request and its socket. */
+const OF_RESPONSE = ['status', 'statusCode', 'statusText', 'statusMessage', 'ok', 'headers'];
+const SECRET_HEADER = /auth|cookie|passw|secret|credential|session|key$|token$/i;
 
-const isError = (value: unknown) => value instanceof Error || isNativeError(value);
+const isObject = (value: unknown) => typeof value === 'object' && value !== null;
+
+/** Does JSON keep it as it is? That leaves out the requests in an HTTP client's errors, with their credentials. */
+function isPlain(value: unknown): boolean {
+  // JSON would run the code of an instance, in vain.
+  if (isObject(value) && !Array.isArray(value) && Reflect.getPrototypeOf(value) !== Object.prototype) return false;
+  try {
+    const json = toJson(value, 'the field');
+    return json.length <= MAX_FIELD_LENGTH && isDeepStrictEqual(JSON.parse(json), value);
+  } catch {
+    return false;
+  }
+}
+
+const isError = (value: unknown): boolean => value instanceof Error || isNativeError(value);
 
 /** The names of a prototype's class and of those above that. */
 function lineage(prototype: object | null): string[] {
@@ -30,24 +53,66 @@ function lineage(prototype: object | null): string[] {
 
 const builtIn = (classes: string[]) => BUILT_IN.find(({ prototype }) => isDeepStrictEqual(lineage(prototype), classes));
 
-function partsOf(thrown: Partial<Error>, depth: number): Partial<SavedError> {
+function read(object: object, name: string): unknown {
+  try {
+    const value: unknown = Reflect.get(object, name);
+    // A getter's rejection would end the process.
+    if (isPromise(value)) value.catch(ignore);
+    return value;
+  } catch {
+    return undefined;
+  }
+}
+
+const isResponse = (value: object, field?: string) => (field === 'response' || 'headers' in value)
+  && typeof (read(value, 'status') ?? read(value, 'statusCode')) === 'number';
+
+function headersOf(headers: unknown): Parts['headers'] {
+  if (!isObject(headers)) return undefined;
+  const all = Symbol.iterator in headers ? [...headers as Iterable<[string, unknown]>] : Object.entries(headers);
+  return Object.fromEntries(all.filter(([name, value]) => !SECRET_HEADER.test(name) && isPlain(value)));
+}
+
+function responseOf(response: object): Parts {
+  const { headers, ...fields } = Object.fromEntries(OF_RESPONSE.map((name) => [name, read(response, name)]));
+  // A getter could read from the network.
+  for (const name of ['body', 'data']) fields[name] = Object.getOwnPropertyDescriptor(response, name)?.value;
+  const kept = Object.entries(fields).filter(([, value]) => isPlain(value));
+  return { fields: Object.fromEntries(kept), headers: headersOf(headers) };
+}
+
+/** Its own fields that are not enumerable, and the getters of its classes. */
+function hiddenNames(error: object): string[] {
+  const names = Object.getOwnPropertyNames(error);
+  for (let above = Reflect.getPrototypeOf(error); above; above = Reflect.getPrototypeOf(above)) {
+    for (const [name, it] of Object.entries(Object.getOwnPropertyDescriptors(above))) if ('get' in it) names.push(name);
+  }
+  return names.filter((name) => name !== 'stack' && name !== '__proto__');
+}
+
+function partsOf(thrown: Partial<AggregateError> & { code?: unknown }, depth: number): Parts {
   const classes = lineage(Reflect.getPrototypeOf(thrown));
   const [name = 'Object'] = classes;
   const isKnown = Object.prototype.isPrototypeOf.call(Error, thrown.constructor) && Object.isExtensible(Error);
   if (name !== 'Object' && name !== 'Error' && !isKnown && !builtIn(classes)) {
     warnOnce(`in a replay, a step's error is no instanceof ${name}; test its name or code instead`);
   }
-  const parts = { classes, fields: {}, inner: {} };
-  const saver = new ValueSaver();
+  const parts = { classes, fields: {}, inner: {}, dates: {}, sets: {}, responses: {} };
+  const open = { ...thrown, name: thrown.name, code: thrown.code, cause: thrown.cause, errors: thrown.errors };
+  // The URL of a thrown response may have a key.
+  const names = !isError(thrown) && isResponse(thrown) ? OF_RESPONSE : hiddenNames(thrown);
+  const hidden = Object.fromEntries(names.map((field) => [field, read(thrown, field)]));
   const nested = (error: unknown) => toSaved(error, depth - 1);
-  for (const [field, value] of fieldsOf(thrown, ['name', 'code'])) {
-    if (isError(value)) {
-      if (depth > 0) Reflect.set(parts.inner, field, nested(value));
-    } else if (Array.isArray(value) && value.length > 0 && value.every(isError)) {
-      if (depth > 0 && value.length <= MAX_ERRORS) Reflect.set(parts.inner, field, value.map(nested));
-    } else {
-      Reflect.set(parts.fields, field, saver.save(value, field));
-    }
+  for (const [field, value] of Object.entries<unknown>({ ...hidden, ...open })) {
+    const isOpen = Object.hasOwn(open, field);
+    if (isPlain(value) && (isOpen || !isObject(value))) Reflect.set(parts.fields, field, value);
+    else if (isDate(value)) Reflect.set(parts.dates, field, value.getTime());
+    else if (isSet(value) && isPlain([...value])) Reflect.set(parts.sets, field, [...value]);
+    else if (field === 'headers') Reflect.set(parts, field, headersOf(value));
+    else if (depth > 0 && isOpen && isError(value)) Reflect.set(parts.inner, field, nested(value));
+    else if (depth > 0 && isOpen && Array.isArray(value) && value.length <= MAX_ERRORS && value.every(isError)) {
+      Reflect.set(parts.inner, field, value.map(nested));
+    } else if (isObject(value) && isResponse(value, field)) Reflect.set(parts.responses, field, responseOf(value));
   }
   if (typeof thrown.message === 'string') Reflect.set(parts.fields, 'message', describe(thrown.message));
   return parts;
@@ -55,12 +120,26 @@ function partsOf(thrown: Partial<Error>, depth: number): Partial<SavedError> {
 
 export function toSaved(thrown: unknown, depth = 3): SavedError {
   const [error = ''] = describe(thrown).split('\n');
+  if (thrown === undefined || isPlain(thrown)) return { error, value: thrown };
   try {
-    const isInstance = typeof thrown === 'object' && thrown !== null && !Array.isArray(thrown) && !isLiteral(thrown);
-    return { error, ...isInstance ? partsOf(thrown, depth) : { value: new ValueSaver().save(thrown) } };
+    return { error, ...partsOf(Object(thrown) as Error, depth) };
   } catch {
-    return { error }; // A proxy or an iterator throws.
+    return { error }; // One of its getters throws.
   }
+}
+
+function restore({ fields, inner = {}, dates = {}, sets = {}, responses = {}, headers }: Parts): object {
+  const all = { ...fields };
+  for (const [field, time] of Object.entries(dates)) all[field] = new Date(time);
+  for (const [field, values] of Object.entries(sets)) all[field] = new Set(values);
+  for (const [field, response] of Object.entries(responses)) all[field] = restore(response);
+  for (const [field, saved] of Object.entries(inner)) {
+    all[field] = Array.isArray(saved) ? saved.map(fromSaved) : fromSaved(saved);
+  }
+  // Clients offer headers as fields, or through these methods.
+  const get = (name: string) => headers?.[name.toLowerCase()] ?? null;
+  const methods = { get: { value: get }, has: { value: (name: string) => get(name) !== null } };
+  return headers ? { ...all, headers: Object.defineProperties({ ...headers }, methods) } : all;
 }
 
 const classesOf = new WeakMap<object, string[]>();
@@ -82,13 +161,9 @@ function hasInstance(this: ErrorConstructor, value: object): boolean {
   return true;
 }
 
-export function fromSaved({ error: line, classes, fields, inner = {}, dates = {}, value }: SavedError): unknown {
-  if (!classes) return value !== undefined || line === 'undefined' ? restore(value) : new Error(line);
-  const error = Object.assign(new Error(line), restore(fields));
-  for (const [field, time] of Object.entries(dates)) Reflect.set(error, field, new Date(time));
-  for (const [field, saved] of Object.entries(inner)) {
-    Reflect.set(error, field, Array.isArray(saved) ? saved.map(fromSaved) : fromSaved(saved));
-  }
+export function fromSaved({ error: line, classes, value, ...parts }: SavedError): unknown {
+  if (!classes) return value !== undefined || line === 'undefined' ? value : new Error(line);
+  const error = Object.assign(new Error(line), restore(parts));
   const known = builtIn(classes);
   if (known) return Object.setPrototypeOf(error, known.prototype);
   classesOf.set(error, classes);

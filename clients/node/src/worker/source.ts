@@ -1,17 +1,10 @@
-import { ConsumerCalls, type Position } from '../sql/consumer';
+import { ConsumerCalls } from '../sql/consumer';
 import { bind, type Begin, type Execute } from '../sql/database';
 import type { Database } from '../sql/drivers';
 import type { ProducerCalls } from '../sql/producer';
 import { openerOf, type Open, type Opener } from '../sql/transactions';
+import type { TestEvents } from '../test-events';
 import type { ClusterNode, Codec, QueueOptions } from '../types';
-
-/** What a test helper lets happen at the steps and waits of jobs. */
-export interface TestEvents {
-  note(position: Position): void;
-  /** The job begins a step or wait that is not written. Returns whether the job has been cancelled. */
-  cancels(queue: string, id: string, position: Position): Promise<boolean>;
-  timesOut(id: string, step: string): boolean;
-}
 
 /** A queue with its handler, and what the worker knows about it. Each node of a cluster has a shallow copy. */
 export interface Source {

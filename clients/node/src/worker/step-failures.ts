@@ -2,7 +2,7 @@
 import { seal, unseal } from '../codec';
 import { messageOf, SavedFailure } from '../errors';
 import { stringify } from '../json';
-import { Cancelled } from '../signals';
+import { Cancelled, Retry } from '../signals';
 import type { Position } from '../sql/consumer';
 import type { Call } from './branches';
 import type { JobLease } from './lease';
@@ -19,10 +19,15 @@ interface Next {
 const leadsTo = (failed: Call, next: Call) => (
   !failed.isNested && !next.isNested && (!failed.isAside || next.follows === failed));
 
+function causesOf(error: unknown, depth = 5): unknown[] {
+  const cause: unknown = Object.getOwnPropertyDescriptor(Object(error), 'cause')?.value;
+  return cause === undefined || depth === 1 ? [error] : [error, ...causesOf(cause, depth - 1)];
+}
+
 export class StepFailures {
   /** How often each step has failed in this run, replays included. */
   private readonly counts = new Map<string, number>();
-  private readonly unsaved: { call: Call; name: string; failure: number; error: unknown; json: string }[] = [];
+  private unsaved: { call: Call; name: string; failure: number; error: unknown; json: string }[] = [];
   /** The errors that are saved, with the names of their steps. */
   private readonly saved = new Map<unknown, string>();
   private saving = Promise.resolve();
@@ -36,6 +41,19 @@ export class StepFailures {
 
   isUnsaved(thrown: unknown): boolean {
     return this.unsaved.some(({ error }) => error === thrown);
+  }
+
+  /** Does it come from a step's last attempt? A `Retry` that only has that as its cause is the handler's choice. */
+  isLast(thrown: unknown): boolean {
+    const errors = thrown instanceof Retry ? [thrown] : causesOf(thrown);
+    return this.unsaved.some(({ call, error }) => call.isLastAttempt && errors.includes(error));
+  }
+
+  /** The job will run again, but a step that has had its last attempt must not. */
+  saveLast(): Promise<void> {
+    const names = new Set(this.unsaved.filter(({ call }) => call.isLastAttempt).map(({ name }) => name));
+    this.unsaved = this.unsaved.filter(({ name }) => names.has(name));
+    return this.saveAll();
   }
 
   /** Throws what this call of the step has thrown in an earlier run. */
@@ -97,15 +115,10 @@ export class StepFailures {
   /** The error for a dead letter, if the handler has thrown a saved failure or wrapped one: no retry could differ. */
   escaped(thrown: unknown): Error | undefined {
     const { source: { queue }, taken: { id } } = this.lease;
-    for (let error = thrown, depth = 0; error !== undefined && depth < 5; depth++) {
-      const name = this.saved.get(error);
-      if (name !== undefined) {
-        return new SavedFailure(`step "${name}" has failed, and each retry would replay that: ${messageOf(error)}; to `
-          + `run it again, use queen dead ${queue} ${id} --retry --forget ${name}, or queen.forget_failure`,
-        { cause: thrown });
-      }
-      error = Object.getOwnPropertyDescriptor(Object(error), 'cause')?.value;
-    }
-    return undefined;
+    const error = causesOf(thrown).find((cause) => this.saved.has(cause));
+    const name = this.saved.get(error);
+    if (error === undefined || name === undefined) return undefined;
+    return new SavedFailure(`step "${name}" has failed, and each retry would replay that: ${messageOf(error)}; to run `
+      + `it again, use queen dead ${queue} ${id} --retry --forget ${name}, or queen.forget_failure`, { cause: thrown });
   }
 }

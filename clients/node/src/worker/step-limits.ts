@@ -19,7 +19,7 @@ export interface Limits {
 
 export function limitsOf({ maxAttempts, timeLimit }: StepOptions): Limits {
   return {
-    maxAttempts: maxAttempts === undefined ? undefined : count(maxAttempts, 'maxAttempts'),
+    maxAttempts: maxAttempts === undefined ? undefined : count(maxAttempts, 'maxAttempts', 32_767),
     timeLimit: timeLimit === undefined ? undefined : count(Math.ceil(milliseconds(timeLimit)), 'timeLimit'),
   };
 }

@@ -7,14 +7,14 @@ import { encode, resultToJson } from '../encoding';
 import { codeOf, Diverged, ignore, Interruption, Misplaced, SavedFailure, StepTimeout } from '../errors';
 import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, TransactionOptions, WaitOptions } from '../flow-types';
 import { parse } from '../json';
-import { Cancelled, isCancellation, Postpone, Waiting } from '../signals';
-import type { ConsumerCalls, Position, Step, Wait } from '../sql/consumer';
+import { Cancelled, Postpone, Waiting } from '../signals';
+import type { ConsumerCalls, Step, Wait } from '../sql/consumer';
 import { isDatabase } from '../sql/drivers';
 import { checkedFlow, ProducerCalls } from '../sql/producer';
 import { atomically, isRefusedCommit } from '../sql/transactions';
 import type { Abort } from './abort';
-import { Block, blockOf } from './blocks';
 import { Branches, Heeded, nextTurn, type Call } from './branches';
+import { Cancellation } from './cancellation';
 import { breaksConnection } from './connection';
 import type { JobLease } from './lease';
 import { isWritten, Journal, keyOf } from './journal';
@@ -23,7 +23,7 @@ import { callsIn, openerIn } from './source';
 import { StepFailures } from './step-failures';
 import { limitsOf, STEP_OPTIONS, withTimeLimit, type Limits } from './step-limits';
 import { COMPLETE, REQUEUE, Unsaved, verdictFor, verdictOnThrow, type Ending } from './verdicts';
-import { Way } from './way';
+import { labelOf, Way } from './way';
 
 /** What `Steps` needs of the run that has its job. */
 export interface StepHost {
@@ -85,6 +85,9 @@ export class Steps {
   private readonly failures: StepFailures;
   private readonly branches: Branches;
   private readonly way = new Way(() => { this.branches.resume(true); });
+  private readonly cancellation = new Cancellation();
+  /** The first step of a cleanup that has failed without the code going on. */
+  private failedCleanup?: { call: Call; error: unknown };
   /** How often each name is in use. Only that of a signal may be repeated. */
   private readonly uses = new Map<string, number>();
   private readonly signals = new Set<string>();
@@ -96,11 +99,9 @@ export class Steps {
   /** How the delivery ends, whatever the handler does. */
   private exit?: 'wait' | 'requeue' | 'cancelled' | { error: unknown };
   private ending?: Ending;
-  /** The handler has ended, and does not complete the job. */
+  /** The handler has ended, and neither completes the job nor ends it as cancelled. */
   private hasFailed = false;
   private hasWaitInStep = false;
-  /** A step's `maxAttempts` has replaced the job's limit. */
-  private hasOwnAttempts = false;
   private readonly isOnlyAttempt: boolean;
 
   constructor(
@@ -126,6 +127,11 @@ export class Steps {
     return this.exit === 'wait' && !this.hasWaitInStep;
   }
 
+  /** Promise.all may end the handler at the first `Cancelled`, while other branches have yet to clean up. */
+  private get isCleaningUp(): boolean {
+    return this.lease.isCancelled && !this.hasFailed;
+  }
+
   /** The step from whose work the caller comes. */
   private get scope(): Scope | undefined {
     const scope = scopes.getStore();
@@ -135,13 +141,13 @@ export class Steps {
   checkCompletion(): void {
     this.checkOutside('complete()');
     if (this.refusal) throw this.refusal;
-    const error = this.way.divergence();
+    const error = this.way.divergence() ?? this.cancellation.error;
     if (error) this.refuse(error);
   }
 
   async cancellable(work: () => unknown): Promise<unknown> {
     checkFunction(work, 'the argument of cancellable');
-    return await new Block(this, this.lease.isCancelled).run(work);
+    return await this.cancellation.runBlock(work).finally(() => { this.branches.schedule(); });
   }
 
   /** It counts as a call, so that a wait beside it does not hold up its branch. */
@@ -260,50 +266,55 @@ export class Steps {
   }
 
   /** The handler has ended. The promise ends with the steps that are under way. */
-  end(ending: Ending, hasVerdict: boolean): Promise<void> {
+  end(ending: Ending): Promise<void> {
     this.ending = ending;
-    this.hasFailed = hasVerdict || 'error' in ending;
+    this.hasFailed = this.job.verdict !== undefined || ('error' in ending && !this.cancellation.is(ending.error));
+    if ('value' in ending) this.failedCleanup = undefined;
     if ('value' in ending && this.branches.wasImpatient && this.branches.isEmpty) this.warnOfHoldUp();
     if (this.branches.hasWaits) this.unwindAtEnd(ending);
     if (this.isCutShort && 'error' in ending && this.failures.isUnsaved(ending.error)) this.exit = ending;
     this.stopAfterFailure();
-    return this.branches.settled();
+    return this.branches.settled(() => this.isCleaningUp && this.cancellation.openBlocks > 0 && !this.refusal);
   }
 
-  /** The handler has failed with this error, and its steps have ended. */
-  noteError(error: unknown): void {
-    if (this.lease.abort.reason) return;
-    if (this.lease.isCancelled && isCancellation(error)) {
-      this.noteCompletion();
-      this.exit ??= 'cancelled';
-    }
-    const escaped = this.failures.escaped(error);
-    if (escaped) this.exit ??= { error: escaped };
-  }
-
-  /** The handler would complete the job, and its steps have ended. */
-  noteCompletion(): void {
-    const error = this.way.divergence();
-    if (error && !this.lease.abort.reason) this.exit ??= { error };
+  /** The steps have ended too, and may overrule the handler. */
+  conclude(ending: Ending): void {
+    const { job: { verdict }, lease } = this;
+    if (lease.abort.reason || (verdict && verdict.outcome !== 'retry')) return;
+    const error = this.hasFailed
+      ? this.failures.escaped(verdict?.cause ?? ('error' in ending ? ending.error : undefined))
+      : this.way.divergence() ?? this.cancellation.error;
+    if (error) this.exit ??= { error };
+    else if (this.isCleaningUp) this.exit ??= this.failedCleanup ?? ('error' in ending ? 'cancelled' : undefined);
   }
 
   skippedWait(): Promise<string | undefined> {
     return this.journal.skippedWait().catch(ignore);
   }
 
-  /** Ends the delivery of a handler that has unwound. If a step has been written meanwhile, the job runs again. */
+  /** Sets the verdict of a handler that has unwound, or is overruled. */
   async leave(): Promise<void> {
-    const { lease, exit, journal } = this;
+    const { lease, exit, failures } = this;
     if (typeof exit === 'object') {
       const isFinal = [Misplaced, SavedFailure, Diverged].some((kind) => exit.error instanceof kind)
         || (exit.error === this.refusal && codeOf(exit.error) === TOO_LARGE);
       lease.verdict = verdictOnThrow(exit.error, isFinal ? 'fail' : 'retry');
       lease.thrown = exit;
-      return;
+    } else if (exit === 'cancelled') {
+      // The server knows of the cancellation, and ends the job accordingly.
+      lease.verdict = COMPLETE;
+    } else if (exit) {
+      await this.giveBack();
     }
-    // The server knows of the cancellation, and ends the job accordingly.
-    lease.verdict = exit === 'cancelled' ? COMPLETE : REQUEUE;
-    if (exit === 'cancelled') return;
+    // The save of another step may have dropped the limit on the server.
+    if (lease.thrown && failures.isLast(lease.thrown.error)) lease.verdict = verdictFor('fail', lease.thrown.error);
+    if (!['complete', 'fail'].includes(lease.verdict.outcome)) await failures.saveLast().catch(ignore);
+  }
+
+  /** If a step has been written meanwhile, the job runs again at once. */
+  private async giveBack(): Promise<void> {
+    const { lease, exit, journal } = this;
+    lease.verdict = REQUEUE;
     lease.isWaiting = !(this.refusal instanceof Interruption);
     const [first, ...others] = this.waits.values();
     if (exit !== 'wait' || !first) return;
@@ -333,8 +344,12 @@ export class Steps {
     await this.approach(call, name);
     // Unwinding would undo a step around this one.
     if (!this.scope && this.host.isStopping()) throw this.unwind('requeue');
-    const mustAsk = call.isCancellable ?? maxAttempts !== undefined;
-    const hasAttemptLeft = mustAsk && await this.begin(call, name, maxAttempts);
+    if (call.isCancellable && this.lease.isCancelled) {
+      // Nothing is saved under its name, so that it can run once it is moved out of the block.
+      if (this.cancellation.isKnown && !this.ending) this.cancellation.skipped ??= name;
+      throw new Cancelled(name);
+    }
+    if (call.isCancellable ?? maxAttempts !== undefined) await this.begin(call, name, maxAttempts);
 
     const state: { json?: string; isSaving?: boolean; mayBeSaved?: boolean } = {};
     try {
@@ -357,19 +372,20 @@ export class Steps {
       const found = state.mayBeSaved ? await journal.look(name, ['saved']) : undefined;
       if (found && isWritten(found)) {
         commits.note({ step: name });
-        this.noteProgress(call);
+        this.noteProgress();
         return unseal(codec, found.result);
       }
       if (error === NOT_SAVED) this.lose();
       // A commit whose connection has broken may still be under way.
       call.hasFailed = !state.isSaving && (!state.mayBeSaved || isRefusedCommit(error));
-      if (call.hasFailed && maxAttempts !== undefined && this.endsAttempt(error, hasAttemptLeft)) {
+      if (call.hasFailed && call.hasOwnAttempts && this.endsAttempt(call, error)) {
+        this.lease.taken.is_last = false;
         this.refuse(error, new Waiting());
       }
       call.onAnswer = () => { this.noteFailure(call, name, error); };
       throw error;
     }
-    this.noteProgress(call);
+    this.noteProgress();
     return state.json === undefined ? undefined : parse(state.json);
   }
 
@@ -383,11 +399,11 @@ export class Steps {
       throw error ?? this.unwind(undefined);
     }
     // A test has no heartbeat, from which a job without cleanup would learn that it has ended.
-    if (await test?.events.cancels(queue, id, position) && !call.isCancellable) await this.begin(call, name);
+    if (await test?.events.cancels(queue, id, labelOf(position)) && !call.isCancellable) await this.begin(call, name);
   }
 
-  /** Asks the server before the work of a step. Returns whether an attempt is left after this one. */
-  private async begin(call: Call, name: string, maxAttempts?: number): Promise<boolean> {
+  /** Asks the server before the work of a step. */
+  private async begin(call: Call, name: string, maxAttempts?: number): Promise<void> {
     const answer = await this.journal.calls.beginStep(this.lease.commits.receiptFor(name), name,
       { cancellable: call.isCancellable, max_attempts: maxAttempts, failure: this.failures.next(name) });
     if (answer === 'lost') this.lose();
@@ -396,27 +412,24 @@ export class Steps {
       this.noteRestart();
       throw new Cancelled(name);
     }
-    if (maxAttempts === undefined) return true;
-    this.hasOwnAttempts = call.hasOwnAttempts = true;
-    this.lease.taken.is_last = answer === 'last_attempt';
-    return answer !== 'last_attempt';
+    if (maxAttempts === undefined) return;
+    call.hasOwnAttempts = true;
+    this.lease.taken.is_last = call.isLastAttempt = answer === 'last_attempt';
   }
 
   /** Does this error of a step with `maxAttempts` unwind the handler, instead of being thrown into it? */
-  private endsAttempt(error: unknown, hasAttemptLeft: boolean): boolean {
+  private endsAttempt(call: Call, error: unknown): boolean {
     if (error instanceof Waiting || typeof this.exit === 'object' || this.lease.abort.reason) return false;
-    return (hasAttemptLeft || error instanceof Postpone) && this.job.verdict?.outcome !== 'fail';
+    return (!call.isLastAttempt || error instanceof Postpone) && this.job.verdict?.outcome !== 'fail';
   }
 
   /** The server restarts the attempts at a saved step, a cancellation, and the failure of a step that has its own. */
   private noteRestart(): void {
-    this.hasOwnAttempts = false;
     this.lease.taken.is_last = this.isOnlyAttempt;
   }
 
-  private noteProgress(call: Call): void {
-    // A step that is aside leaves another step's own attempts alone.
-    if (!this.hasOwnAttempts || !call.isAside || call.hasOwnAttempts) this.noteRestart();
+  private noteProgress(): void {
+    this.noteRestart();
     // The waits have not outlasted this step, whose branch can go on in the next run.
     if (this.isCutShort) this.exit = 'requeue';
   }
@@ -452,9 +465,12 @@ export class Steps {
   }
 
   private noteFailure(call: Call, name: string, error: unknown): void {
-    if (error instanceof Waiting || typeof this.exit === 'object' || this.lease.abort.reason) return;
+    if (error instanceof Waiting || this.lease.abort.reason) return;
+    if (typeof this.exit === 'object' && (!call.isLastAttempt || error instanceof Postpone)) return;
     // The handler is unwinding, so it cannot deal with the error, and no wait would bring the job back for it.
-    if (this.isCutShort) this.exit = { error };
+    if (this.isCutShort) this.exit = call.isLastAttempt ? 'requeue' : { error };
+    if (call.isLastAttempt && typeof this.exit !== 'object') this.noteRestart();
+    if (call.isCleanup) this.failedCleanup ??= { call, error };
     this.failures.note(call, name, error);
     this.stopAfterFailure();
   }
@@ -470,8 +486,11 @@ export class Steps {
       // A limit on concurrency starts the next step while the error is still on its way out of the handler.
       await nextTurn();
       if (this.hasFailed && this.refusal) throw this.refusal;
-      if (this.hasOwnAttempts) this.noteRestart();
     }
+    const failed = this.failedCleanup;
+    // Another branch would save that failure, and the job would end as cancelled without its cleanup.
+    if (failed && this.ending && call.follows !== failed.call) this.refuse(failed.error, new Waiting());
+    this.failedCleanup = undefined;
     await this.failures.save({ call, position: { step: name, round } });
   }
 
@@ -501,9 +520,8 @@ export class Steps {
       }
       if (kind === 'signal') this.signals.add(name);
       uses.set(name, nth);
-      const position: Position = { step: name, round: nth };
-      this.way.note(position);
-      this.lease.source.test?.events.note(position);
+      this.way.note({ step: name, round: nth });
+      if (call.isCleanup) this.cancellation.skipped = undefined;
       try {
         return await work(call, nth);
       } catch (error) {
@@ -522,12 +540,12 @@ export class Steps {
     }
     if (refusal && (this.ending ?? this.branches.wasImpatient)) this.warnOfHoldUp();
     const isWait = kind === 'wait' || kind === 'signal';
-    const [block, follows] = [blockOf(this), this.branches.justAnswered];
+    const follows = this.branches.justAnswered;
     const call: Call = { rank: -1, isWait, isUnheeded: isWait, isNested: this.scope !== undefined, follows };
     if (call.isNested || kind === 'question') call.isAside = true;
-    if (block && !block.isCancellable(follows)) call.isCleanup = true;
-    else if (block && !call.isAside) call.isCancellable = true;
-    const raise = (error: unknown) => this.raise(call, error, block);
+    else if (this.cancellation.isInBlock) call.isCancellable = true;
+    else call.isCleanup = this.lease.isCancelled;
+    const raise = (error: unknown) => this.raise(call, error);
     let result: Promise<T> = this.branches.run(
       call, () => (refusal ? Promise.reject(refusal) : work(call)).catch(raise),
     ).finally(() => {
@@ -539,12 +557,13 @@ export class Steps {
   }
 
   /** Only the failure of a step's own work is replayed, so a handler must not act on any other error. */
-  private raise(call: Call, error: unknown, block?: Block): never {
+  private raise(call: Call, error: unknown): never {
     if (error instanceof Cancelled && !call.hasFailed) {
-      call.hasFailed = call.isCleanup = true;
+      call.hasFailed = true;
       call.onAnswer = () => {
         this.lease.isCancelled = true;
-        block?.noteCancelled();
+        this.cancellation.thrown.add(error);
+        this.cancellation.isKnown ||= this.branches.isEmpty;
       };
     }
     const isOwn = call.hasFailed === true || error instanceof Waiting || this.lease.abort.reason !== undefined;
@@ -570,9 +589,14 @@ export class Steps {
 
   /** The job does not wait for what has lost a race, or has been overtaken by an error. */
   private unwindAtEnd(ending: Ending): void {
-    const { hasOvertaken, hasUnheededWait } = this.branches;
-    const counts = 'error' in ending ? ending.error instanceof Waiting : !hasOvertaken || hasUnheededWait;
-    this.unwind(counts ? 'wait' : undefined);
+    const { branches, cancellation } = this;
+    const counts = 'error' in ending
+      ? ending.error instanceof Waiting : !branches.hasOvertaken || branches.holds((call) => call.isUnheeded);
+    // If only one branch has got a `Cancelled`, the waits that its cleanup leaves behind have lost a race.
+    const owesCleanup = (call: Call) => call.isCancellable ?? (call.isCleanup && cancellation.thrown.size > 1);
+    if (counts || (this.isCleaningUp && branches.holds(owesCleanup))) this.unwind('wait');
+    else if (this.isCleaningUp) branches.unwind(new Waiting());
+    else this.unwind(undefined);
   }
 
   private unwind(exit: 'wait' | 'requeue' | undefined): Error {

@@ -41,6 +41,7 @@ export class Way {
     const [first] = this.owed.values();
     return first && new Diverged(`after the failure of step "${first.failed}", an earlier run went on to `
       + `"${labelOf(first.next)}", but this one to ${instead ? `"${labelOf(instead)}"` : 'its end'}\n`
-      + 'Branch only on what a saved error keeps, and guard new or removed steps with hadPassed. Then retry the job.');
+      + 'Branch only on what a saved error keeps, put conditions that steps change inside steps, and guard new or '
+      + 'removed steps with hadPassed. Then retry the job.');
   }
 }
