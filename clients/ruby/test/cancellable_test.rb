@@ -78,19 +78,73 @@ class CancellableTest < QueenTest
     assert_equal [[Queen::Cancelled], "retrying"], [replay.map(&:class), state]
   end
 
-  test "steps outside the block, inside a step, or after the cancellation are not cancellable" do
+  test "a verdict is honoured, although its cause is the cancellation" do
+    { Queen::Fail.new => "dead", Queen::Retry.new => "retrying",
+      Queen::Postpone.new(delay: 3600) => "scheduled" }.each do |verdict, expected|
+      enqueue do
+        queen.cancellable { noted(:charge) && noted(:ship) }
+      rescue Queen::Cancelled
+        raise verdict
+      end
+      suppress(Queen::Verdict) { perform_queen_jobs(cancel_at: :ship) }
+      assert_equal expected, state
+    end
+  end
+
+  test "steps outside the block or inside a step are not cancellable, but all others are" do
     id = -> { @id }
     enqueue do
       queen.cancellable do
         queen.step(:outer, transaction: false) { Queen.cancel_job("default", id.call) && noted(:inner) }
       end
       noted(:outside)
-      queen.cancellable do
-        suppress(Queen::Cancelled) { noted(:ship) }
-        noted(:refund)
-      end
+      queen.cancellable { suppress(StandardError) { noted(:mail) } }
+      suppress(Queen::Cancelled) { queen.cancellable { queen.wait_for(:go) || noted(:pack) } }
+      suppress(Queen::Cancelled) { queen.cancellable { noted(:ship) } }
+      noted(:refund)
     end
     assert_equal [[], "cancelled", %w[inner outside refund]], [replay, state, notes]
+  end
+
+  test "a step that the cancellation has skipped is not another way" do
+    enqueue do
+      suppress(IOError) { queen.step(:reserve) { raise IOError } }
+      queen.cancellable { %i[charge mail ship].each { |name| suppress(Queen::Cancelled) { noted(name) } } }
+      noted(:refund) && queen.sleep_for(:nap, 1.day)
+    end
+    assert_equal [[], [], "cancelled", %w[charge refund]], [replay(1, cancel_at: :mail), replay, state, notes]
+  end
+
+  test "a refund inside the block makes a dead letter, and runs once it is moved" do
+    enqueue do
+      noted(:load)
+      queen.cancellable { suppress(Queen::Cancelled) { noted(:charge) && noted(:ship) } || noted(:refund) }
+    end
+    text = %(step "refund" is inside a cancellable block, so the cancellation has skipped it\n) \
+           "Move the cleanup behind the block. Then retry the job."
+    assert_equal [[text], "dead"], [replay(1, cancel_at: :ship).map(&:message), state]
+    script { suppress(Queen::Cancelled) { queen.cancellable { noted(:charge) && noted(:ship) } } || noted(:refund) }
+    sql("SELECT queen.run_job('default', ?)", @id)
+    assert_equal [[], "cancelled", %w[load charge refund]], [replay, state, notes]
+  end
+
+  test "an escaping cancellation waits for another thread's refund, and does not hide its failure" do
+    { -> {} => [[], "cancelled"], -> { raise IOError } => [[IOError], "retrying"],
+      -> { Thread.exit } => [[Queen::Error], "retrying"] }.each do |ending, expected|
+      seen = @seen
+      enqueue do
+        queen.cancellable { noted(:charge) && noted(:ship) }
+      ensure
+        begun = Thread::Queue.new
+        Thread.new do
+          Thread.current.report_on_exception = false
+          queen.step(:refund, transaction: false) { (begun << true) && sleep(0.03) && (seen << :refund) && ending.call }
+        end
+        begun.pop
+      end
+      assert_equal [*expected, [:refund]], [replay(1, cancel_at: :ship).map(&:class), state, all_seen]
+      Queen.cancel_job("default", @id, force: true)
+    end
   end
 
   test "a step that has failed and is then cancelled is replayed with both errors" do
@@ -141,18 +195,18 @@ class CancellableTest < QueenTest
       assert_equal [[], "cancelled", ["charge"]], [replay(1, cancel_at: :ship), state, notes]
     end
 
-    test "a thread that the cancellation leaves behind gets it too, but not one that cleans up" do
+    test "a thread that the cancellation leaves behind gets it too, as does one that starts later" do
       enqueue do
         gate = Thread::Queue.new
         sibling = nil
         queen.cancellable do
           sibling = Thread.new { gate.pop && suppress(Queen::Cancelled) { noted(:ship) } }
           noted(:charge) && suppress(Queen::Cancelled) { noted(:pack) }
-          Thread.new { noted(:refund) }.join
+          Thread.new { suppress(Queen::Cancelled) { noted(:mail) } }.join
         end
         (gate << true) && sibling.join
       end
-      assert_equal [[], "cancelled", %w[charge refund]], [replay(1, cancel_at: :pack), state, notes]
+      assert_equal [[], "cancelled", %w[charge]], [replay(1, cancel_at: :pack), state, notes]
     end
   end
 end

@@ -143,6 +143,24 @@ class QueenHelpersTest < ActiveSupport::TestCase
     assert_equal [1, 1, 1], [perform_queen_jobs, perform_queen_jobs(cancel_at: :go), Note.count]
   end
 
+  test "a later round has a name of its own, and a name counts only where it acts" do
+    ScriptJob.script = -> { queen.step(:charge) { 1 } && 3.times { queen.wait_for(:go, timeout: 1.day) } }
+    id = ScriptJob.perform_later.provider_job_id
+    Queen.signal_job("default", id, :go)
+    perform_queen_jobs(time_out: "go#2")
+    [{ cancel_at: :charge }, { time_out: :charge }, { cancel_at: "go#2" }].each do |options|
+      assert_raises(Queen::Error) { perform_queen_jobs(**options) }
+    end
+    perform_queen_jobs(cancel_at: "go#3")
+    refute_queen_enqueued ScriptJob
+  end
+
+  test "time_out ends the attempt at a step that has no limit of its own" do
+    ScriptJob.script = -> { suppress(StandardError) { queen.step(:charge) { 1 } } }
+    ScriptJob.perform_later
+    assert_raises(Queen::TimeLimitExceeded) { perform_queen_jobs(time_out: :charge) }
+  end
+
   test "a name that no job comes to is an error, and a queue that does not exist a warning" do
     %i[cancel_at time_out].each do |option|
       NoteJob.perform_later("x")

@@ -17,12 +17,14 @@ class SavedErrorTest < QueenTest
     end
   end
 
-  Reason = Struct.new(:kind, :tags, :api_key, :inner)
+  class Refused < StandardError
+    attr_reader :response, :authorization_id
 
-  # Like the headers of Faraday.
-  class Headers < Hash
-    def [](name) = super(name.downcase)
-    def key?(name) = super(name.downcase)
+    def initialize(response)
+      @response = response
+      @authorization_id = "auth_1"
+      super("refused")
+    end
   end
 
   test "an error of Net::HTTP keeps its response, without credentials" do
@@ -44,8 +46,8 @@ class SavedErrorTest < QueenTest
   end
 
   test "an error of open-uri keeps its status" do
-    answers = serving("") { |url| both_runs(->(e) { [e.io.status, e.io.meta["retry-after"]] }) { url.read } }
-    assert_equal [[["402", "Payment Required"], "7"]] * 2, answers
+    answers = serving("") { |url| both_runs(->(e) { e.io.status }) { url.read } }
+    assert_equal [["402", "Payment Required"]] * 2, answers
   end
 
   test "a database's error keeps its SQLSTATE and constraint, but not the statement's values" do
@@ -54,18 +56,28 @@ class SavedErrorTest < QueenTest
     assert_equal [%w[23505 notes_pkey]] * 2, both_runs(read) { Note.create!(id:, text: "hush") }
   end
 
-  test "a response that is a hash keeps its status and headers, but not its request" do
-    headers = Headers.new.update("retry-after" => "7", "set-cookie" => "hush", "x-auth-token" => "hush")
-    response = { status: 429, headers:, request: { body: "hush" } }
-    read = ->(e) { [e.details[:status], e.details[:headers]["Retry-After"]] }
-    assert_equal [[429, "7"]] * 2, both_runs(read) { raise Detailed, response }
+  test "a response that is a hash keeps its status and headers, however long its body" do
+    response = { status: 429, headers: { "retry-after" => "7", "set-cookie" => "hush" }, body: "x" * 200_000 }
+    read = ->(e) { [e.response[:status], e.response[:headers]["retry-after"]] }
+    assert_equal [[429, "7"]] * 2, both_runs(read) { raise Refused, response }
   end
 
-  test "small objects and sets are kept, also if they contain themselves" do
-    reason = Reason.new(:declined, Set[:fraud], "hush").tap { _1.inner = _1 }
-    read = ->(e) { [e.details.is_a?(Reason), e.details.kind, e.details[:tags], e.details.inner.kind] }
-    assert_equal [[true, :declined, Set[:fraud], :declined]] * 2, both_runs(read) { raise Detailed, reason }
+  test "plain values are kept whatever their name, and so are sets" do
+    read = ->(e) { [e.authorization_id, e.response] }
+    assert_equal [["auth_1", { secret_token: 1 }]] * 2, both_runs(read) { raise Refused, { secret_token: 1 } }
+    assert_equal [Set[:fraud]] * 2, both_runs(:details.to_proc) { raise Detailed, Set[:fraud] }
     assert_equal ["no luck"] * 2, both_runs(:message.to_proc) { raise Detailed, [].tap { _1 << _1 << _1 } }
+  end
+
+  test "other objects are neither saved nor asked" do
+    seen = @seen
+    card = Class.new { attr_accessor :number }.new.tap { _1.number = "hush" }
+    card.define_singleton_method(:body) { seen << :asked }
+    notes = Note.all
+    [Detailed, Refused].product([card, notes]) do |kind, object|
+      assert_equal [kind] * 2, both_runs(:class.to_proc) { raise kind, object }
+    end
+    refute_predicate notes, :loaded?
   end
 
   test "an error that version 1.4 has saved is replayed" do

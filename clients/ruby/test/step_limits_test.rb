@@ -76,6 +76,34 @@ class StepLimitsTest < QueenTest
     assert_equal [[KeyError], nil, ["inner"]], [replay(2).map(&:class), state, notes]
   end
 
+  test "a step's last attempt is its last, also if another step was saved meanwhile" do
+    [IOError, Queen::Retry].product([ScriptJob, StubbornJob], %i[inside beside]) do |error, job_class, place|
+      seen = @seen
+      enqueue(job_class) do
+        queen.step(:payout, max_attempts: 1, transaction: false) do
+          place == :inside ? noted(:token, max_attempts: 3) : Thread.new { noted(:mail, max_attempts: 3) }.join
+          seen << :paid and raise error
+        end
+      end
+      replay(2)
+      assert_equal ["dead", [:paid]], [state, all_seen]
+    end
+  end
+
+  test "the failure of a last attempt is saved if the job then asks for another run" do
+    [-> { raise Queen::Postpone.new(delay: 0) }, -> { raise Queen::Retry }, -> { retry_job }].each do |again|
+      seen = @seen
+      reactions = [again]
+      enqueue do
+        queen.step(:payout, max_attempts: 1) { seen << :paid and raise IOError }
+      rescue IOError
+        instance_exec(&reactions.pop) if reactions.any?
+      end
+      replay(2)
+      assert_equal [nil, [:paid]], [state, all_seen]
+    end
+  end
+
   test "discard_on waits for the last attempt, but Queen::Fail does not" do
     enqueue { queen.step(:charge, max_attempts: 2) { raise ScriptJob::Obsolete } }
     assert_equal [[ScriptJob::Obsolete], nil], [replay(2).map(&:class), state]
@@ -106,7 +134,7 @@ class StepLimitsTest < QueenTest
   end
 
   test "bad values are refused at the call" do
-    [{ max_attempts: 0 }, { max_attempts: 10**9 }, { time_limit: 0 }].each do |options|
+    [{ max_attempts: 0 }, { max_attempts: 32_768 }, { time_limit: 0 }].each do |options|
       script { queen.step(:a, **options) { Note.create! } }
       assert_raises(ArgumentError) { ScriptJob.perform_now }
     end

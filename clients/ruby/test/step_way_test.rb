@@ -94,6 +94,7 @@ class StepWayTest < QueenTest
 
   def way_text(place)
     %(after the failure of step "reserve", an earlier run went on to "refund", but this one to #{place}\n) \
-      "Branch only on what a saved error keeps, and guard new or removed steps with had_passed. Then retry the job."
+      "Branch only on what a saved error keeps, put conditions that steps change inside steps, " \
+      "and guard new or removed steps with had_passed?. Then retry the job."
   end
 end

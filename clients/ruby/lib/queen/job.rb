@@ -128,7 +128,10 @@ module Queen
       queen_prepare
       yield
     rescue Cancelled
-      raise unless @queen.steps.cancelled?
+      @queen.steps.cancelled? ? @queen.steps.settle : raise
+    rescue Retry, Postpone => e
+      @queen.steps.before_retry(e)
+      raise
     end
 
     def queen_prepare

@@ -1,28 +1,23 @@
 # frozen_string_literal: true
 
 module Queen
-  # Knows which steps and waits of one run may meet a cancellation.
+  # Knows which steps and waits of one run meet a cancellation, and sees to it that the cleanup is not lost.
   class StepCancellation
-    def initialize(delivery)
+    def initialize(delivery, guard)
       @delivery = delivery
-      @thread = Thread.current
+      @guard = guard
+      @told = Set.new
+      @busy = {}
+      @unfinished = {}
     end
 
     # Whether the run has got Cancelled.
-    def met? = !@siblings.nil?
-
-    # What follows Cancelled makes up for the job's work, so nothing may cut it off. But a thread that was already
-    # running must get it too, or it would go on with that work.
-    def possible?
-      return false if @delivery.current_step || !storage[:queen_cancellable]&.include?(self)
-
-      !met? || @siblings.include?(Thread.current)
-    end
+    def met? = @told.any?
+    def possible? = !@delivery.current_step && storage[:queen_cancellable].to_a.include?(self)
 
     # The scope is emptied at its end, since a pool's thread may have inherited it.
     def inside(&block)
-      scope = [self]
-      with(scope, &block)
+      with(scope = [self], &block)
     ensure
       scope.clear unless met?
     end
@@ -31,8 +26,46 @@ module Queen
     def outside(&block) = storage[:queen_cancellable] ? with(nil, &block) : yield
 
     def meet(name)
-      (@siblings ||= Thread.list - [@thread]).delete(Thread.current)
+      @told << Fiber.current
       raise Cancelled, "the job was cancelled at #{name.inspect}"
+    end
+
+    # The server is not asked again, so nothing is saved under this name, and a repaired job can still run the step.
+    def before_step(name)
+      return unless met? && possible?
+
+      @skipped ||= name if @told.include?(Fiber.current)
+      meet(name)
+    end
+
+    # Surrounds each step and wait that is not inside a step.
+    def watch(name)
+      @busy[Thread.current] = true
+      @skipped = nil if (cleanup = met? && !possible?)
+      @unfinished[Fiber.current] = (Error.new("step #{name.inspect} was cut off") if cleanup)
+      yield.tap { @unfinished.delete(Fiber.current) }
+    rescue StandardError => e
+      @unfinished[Fiber.current] &&= e
+      raise
+    ensure
+      @busy[Thread.current] = false
+    end
+
+    # Cancelled has left perform, but other threads may still clean up. A pool's thread never ends, so a pause must do.
+    def settle
+      idle = 0
+      while (others = @busy.keys.select(&:alive?) - [Thread.current]).any? && idle < StepWay::PAUSES
+        sleep 0.01
+        idle = others.any?(&@busy) ? 0 : idle + 1
+      end
+      @unfinished.values.compact.first&.then { |error| raise error, cause: error.cause }
+    end
+
+    def check
+      return unless @skipped
+
+      @guard.refuse "step #{@skipped.inspect} is inside a cancellable block, so the cancellation has skipped it\n" \
+                    "Move the cleanup behind the block. Then retry the job."
     end
 
     private

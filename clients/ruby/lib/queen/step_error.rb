@@ -27,7 +27,7 @@ module Queen
 
       # Of an invalid model, the attributes are left out, since they may be secret.
       def field(name, value)
-        stored = StepField.dump(name, value) or return {}
+        stored = StepField.dump(name, value)
         return stored unless value.is_a?(ActiveModel::Validations)
 
         errors = value.errors.map { [_1.attribute, _1.type, _1.message] }
@@ -49,7 +49,7 @@ module Queen
       end
 
       def revive(stored)
-        value = StepField.read(stored["value"])
+        value = StepField.read(stored)
         model = find(stored["model"], ActiveModel::Validations) or return value
         value ||= model < ActiveRecord::Base ? model.new : model.allocate
         stored["errors"].each { |name, type, message| with_message(value.errors.add(name, type.to_sym), message) }

@@ -67,18 +67,18 @@ module Queen
         "#{['queen', 'dead', @delivery.queue, @delivery.message_id, '--retry', '--forget', name].shelljoin}"
     end
 
-    private
-
-    def number(name) = @counts[name] + 1
-
-    def save_all(step, round, aside)
+    def save_all(step = nil, round = nil, aside = nil)
       while (name, error, failed_aside = @unsaved.first)
         json = StepError.dump(*own_chain(error))
-        options = { aside: failed_aside || nil, next: ({ step:, round: } unless aside || failed_aside) }
+        options = { aside: failed_aside || nil, next: ({ step:, round: } if step && !aside && !failed_aside) }
         Transactions.stepping { |pool| @calls.save_failure(name, number(name), json, pool, **options) }
         note_saved(*@unsaved.shift.first(2))
       end
     end
+
+    private
+
+    def number(name) = @counts[name] + 1
 
     def meet_cancellation(name)
       @counts[name] += 1

@@ -6,22 +6,19 @@ module Queen
     # Leaves the work and its transaction, past any plain rescue.
     class Expired < TimeLimitExceeded; end
 
-    attr_reader :thread, :fiber, :deadline
+    attr_reader :thread, :fiber, :deadline, :reason
 
-    def self.reason(name, seconds)
-      "step #{name.inspect} ran for more than #{seconds ? format('%g s', seconds) : 'its time limit'}"
-    end
+    def self.reason(name, seconds) = "step #{name.inspect} ran for more than #{format('%g', seconds)} s"
 
     def initialize(delivery, name, seconds)
       @delivery = delivery
-      @name = name
+      @reason = StepLimit.reason(name, seconds)
       @seconds = seconds
       @thread = Thread.current
       @fiber = Fiber.current
       @mutex = Mutex.new
     end
 
-    def reason = StepLimit.reason(@name, @seconds)
     def expired? = @expired || false
 
     # The mask keeps an interrupt from arriving after the work. Work that has rescued it fails all the same.

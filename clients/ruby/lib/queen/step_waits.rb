@@ -73,7 +73,7 @@ module Queen
 
     def admit(name, round)
       @way.check(name, round)
-      @delivery.mishaps&.before(name, @delivery)
+      @delivery.mishaps&.before(name, round, @delivery)
     end
 
     # A continuation's progress is in the message, which a wait does not write. So the job is first given back with it.

@@ -3,9 +3,9 @@
 module Queen
   # Compares the steps and waits that one run comes to with those of earlier runs.
   class StepWay
-    ADVICE = "Branch only on what a saved error keeps, and guard new or removed steps with had_passed. " \
-             "Then retry the job."
-    # How often another thread pauses for the job's own, which may still be on its way.
+    ADVICE = "Branch only on what a saved error keeps, put conditions that steps change inside steps, " \
+             "and guard new or removed steps with had_passed?. Then retry the job."
+    # How often one thread pauses for another, which may still be on its way.
     PAUSES = 100
 
     def initialize(calls, guard)

@@ -7,6 +7,7 @@ module Queen
     attr_reader :passed
 
     delegate :awaited, to: :@waits
+    delegate :settle, to: :@cancellation
 
     def initialize(delivery, job)
       @delivery = delivery
@@ -14,7 +15,7 @@ module Queen
       @calls = StepCalls.new(delivery, delivery.lease)
       @guard = StepGuard.new(delivery, job)
       @way = StepWay.new(calls, @guard)
-      @cancellation = StepCancellation.new(delivery)
+      @cancellation = StepCancellation.new(delivery, @guard)
       @attempts = StepAttempts.new
       @failures = StepFailures.new(delivery, calls, @way, @cancellation)
       @work = StepWork.new(delivery, calls, @guard)
@@ -103,15 +104,23 @@ module Queen
     def verdict(error)
       return if error.is_a?(Interrupt) && !error.is_a?(StepAttempts::Failed)
 
-      reason = @guard.refusal || @failures.final(failed_with || error) or return failed_with
+      reason = @guard.refusal || @failures.final(failed_with || error) || @attempts.final(error) or return failed_with
       Fail.new(reason) unless error.is_a?(Fail) && error.message == reason
+    end
+
+    # The job asks for another run, in which a step must not go beyond its last attempt.
+    def before_retry(error = nil)
+      return unless @attempts.caught?(error)
+
+      @failures.save_all
+      @attempts.go_on
     end
 
     # Active Job is done with the job, which ends unless it has asked for a retry.
     def check_end
       @guard.check
       @attempts.check
-      @way.check if @delivery.successors.empty?
+      @delivery.successors.empty? ? [@way, @cancellation].each(&:check) : before_retry
     end
 
     # The job is about to be completed. A continuation skips its finished steps, with the waits in them.
@@ -138,7 +147,7 @@ module Queen
       raise ArgumentError, "the step name #{text.inspect} is taken: each step needs its own" unless fresh || round > 1
 
       go_on(text, round) if @delivery.lease
-      yield text
+      @delivery.current_step ? yield(text) : @cancellation.watch(text) { yield text }
     rescue StandardError => e
       @names.delete(text) if fresh
       note_trouble(text, e)
@@ -149,7 +158,6 @@ module Queen
       @way.visit(name, round)
       @failures.go_on(name, round, @guard.aside?)
       @attempts.go_on unless @delivery.current_step
-      @delivery.mishaps&.visit(name)
     end
 
     def note_trouble(key, error)
@@ -182,17 +190,17 @@ module Queen
     end
 
     def admit(name)
+      @cancellation.before_step(name)
       @guard.before_work(name)
       @way.check(name)
-      @delivery.mishaps&.before(name, @delivery)
+      @delivery.mishaps&.before(name, 1, @delivery)
       calls.check
       @waits.give_back if @guard.stop_here?
     end
 
     def work(name, transaction, time_limit, &block)
       @failures.watch(name, @guard.aside?) do
-        raise StepTimeout, StepLimit.reason(name, time_limit) if @delivery.mishaps&.times_out?(name)
-
+        @delivery.mishaps&.before_work(name, time_limit)
         @work.run(name, transaction, time_limit) { @cancellation.outside(&block).tap { @guard.check } }
       end
     end

@@ -8,34 +8,47 @@ module Queen
 
     def initialize(cancel_at, time_out)
       @cancel_at, @time_out = [cancel_at, time_out].map { _1 && Codec.name(_1) }
-      @missed = [@cancel_at, @time_out].compact
+      @missed = { cancel_at: @cancel_at, time_out: @time_out }.compact
       @timed_out = Set.new
     end
 
     def any? = [@cancel_at, @time_out].any?
-    def visit(name) = @missed.delete(name)
-    def times_out?(name) = name == @time_out
 
     # A job is about to begin a step, or a wait that has not ended. As in a worker, a heartbeat tells if it must stop.
-    def before(name, delivery)
-      return unless name == @cancel_at
+    def before(name, round, delivery)
+      return unless [name, "#{name}##{round}"].include?(@cancel_at)
 
-      Queen.cancel_job(delivery.queue, delivery.message_id)
+      cancel(delivery.queue, delivery.message_id)
       answer = Worker::Protocol.new(Database).report([delivery.lease.report]).dig("answers", 0)
       delivery.lease.signal unless answer["status"] == "held"
     end
 
+    # A step without a limit can only run into the job's, which ends the attempt.
+    def before_work(name, time_limit)
+      return unless name == @time_out
+
+      @missed.delete(:time_out)
+      raise StepTimeout, StepLimit.reason(name, time_limit) if time_limit
+
+      raise TimeLimitExceeded, "step #{name.inspect} ran into the job's time limit"
+    end
+
     # For a job that waits. It times out only once, or a loop of reminders would never end.
     def strike(queue, id)
-      names = Database.query(WAITS, queue, id).map { _1["step"].sub(/#\d+\z/, "") }.each { visit(_1) }
-      return Queen.cancel_job(queue, id) if names.include?(@cancel_at)
+      names = Database.query(WAITS, queue, id).flat_map { [_1["step"], _1["step"].sub(/#\d+\z/, "")] }
+      return cancel(queue, id) if names.include?(@cancel_at)
       return unless names.include?(@time_out) && @timed_out.add?(id)
 
+      @missed.delete(:time_out)
       Database.query("SELECT queen.run_job($1, $2::uuid)", queue, id)
     end
 
     def check
-      raise Error, "no job came to a step or wait named #{@missed.first.inspect}" if @missed.any?
+      raise Error, "no job came to an unfinished step or wait named #{@missed.values.first.inspect}" if @missed.any?
     end
+
+    private
+
+    def cancel(queue, id) = Queen.cancel_job(queue, id).tap { @missed.delete(:cancel_at) }
   end
 end
