@@ -20,7 +20,7 @@ from ._drivers import Connection, commits_at_once, execute, execute_async
 from ._encoding import Duration, to_name, type_in
 from ._own_commits import OwnCommits
 from ._progress import Reading, to_reading
-from ._steps import JobResult, Steps, to_limits
+from ._steps import Block, JobResult, Steps, to_limits
 from ._threads import LazyEvent, run_now
 from ._using import Transaction, Using
 from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNode, sqlstate, warn
@@ -117,7 +117,7 @@ class Job(Delivery[T]):
 
     priority: _calls.Priority
 
-    _taken: dict[str, Any] = field(default_factory=dict, repr=False)
+    _is_last_attempt: bool = field(default=False, repr=False)
     _open_steps: Callable[[], Steps] = field(default=Steps, repr=False)
     _on_progress: Callable[[Reading], None] | None = field(default=None, repr=False)
     _was_sent = False  # a send of its handler has returned its id
@@ -129,11 +129,11 @@ class Job(Delivery[T]):
     @property
     def is_last_attempt(self) -> bool:
         """If this attempt fails, the job becomes a dead letter. Steps can change that."""
-        return "is_last" in self._taken
+        return self._steps.is_last if "_steps" in vars(self) else self._is_last_attempt
 
     @is_last_attempt.setter
     def is_last_attempt(self, is_last: bool) -> None:  # for a job that a test has made up
-        self._taken = {"is_last": True} if is_last else {}
+        self._steps.is_last = is_last
 
     @property
     def key(self) -> str | None:
@@ -211,7 +211,7 @@ class Job(Delivery[T]):
 
     def cancellable(self) -> AbstractContextManager[None]:
         """Once the job is cancelled, a new step or an unfinished wait in this block raises Cancelled."""
-        return self._steps.cancellable()
+        return Block(self._steps)
 
     def had_passed(self, name: str) -> bool:
         """Had this job passed this line under older code, which lacked the call? The answer never changes."""

@@ -3,186 +3,143 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 import inspect
-import io
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from enum import Enum, Flag
 from itertools import islice
-from types import ModuleType, SimpleNamespace
+from types import SimpleNamespace
 from typing import Any, TypeVar
+from wsgiref.headers import Headers
 
 from ._encoding import to_json
-from ._values import READERS, TAG, tagged, untagged
+from ._values import READERS, TAG, TYPES, tagged, untagged
 from .errors import EncodeError, describe, storable
 
 T = TypeVar("T")
 
 _LONGEST_FIELD = 10_000
+_LONGEST_BODY = 2000
 _MOST_ERRORS = 300
-_MOST_OBJECTS = 20
-_MOST_MEMBERS = 100
+_MOST_HEADERS, _LONGEST_HEADER = 100, 200
 
-# No attribute or key of such a name is saved.
-_CREDENTIALS = re.compile(r"(^|[-_])(request(_info|_headers)?|cookies?2?|authorization|api.?key)$", re.I)
-# The objects that an error refers to are mostly those of a library, so more is left out of them.
-_SENSITIVE = re.compile(
-    r"auth(?!or(_|$))|cookie|credential|passw|secret|token|session|signature|proxy|dsn|query|cursor|pgresult"
-    r"|(conn|connection|key|ur[il]|request(_info|_headers)?)$",
-    re.I,
+_SCALARS = (type(None), str, int, float, Enum, *TYPES)
+_CONTAINERS = (BaseException, bytes, dict, list, tuple, set, frozenset)
+# All that is read of a response or of a database's diagnostics. Anything else may be private, or need I/O.
+_DETAILS = (
+    "status", "status_code", "code", "reason", "reason_phrase", "ok", "is_success",
+    "sqlstate", "constraint_name", "table_name", "column_name",
 )
+_BODIES = ("content", "body", "text", "data")
+_CREDENTIALS = re.compile(r"auth|cookie|credential|passw|secret|token|session|signature|api.?key", re.I)
 
 
-class SavedObject(SimpleNamespace):
-    """Stands for an object that a replayed error refers to, such as a response."""
-
-    __slots__ = ("_is_true",)
-    _is_true: bool
-
-    def __hash__(self) -> int:  # type: ignore[override]
-        return 0  # the object may have been a key, or in a set
+class SavedResponse(SimpleNamespace):
+    """Stands for the response or the diagnostics of a replayed error."""
 
     def __bool__(self) -> bool:
-        return getattr(self, "_is_true", True)
+        return bool(getattr(self, "ok", True))  # as in requests
 
     def json(self, **options: Any) -> Any:
         return json.loads(self.text, **options)
 
 
-class SavedMapping(dict[Any, Any]):
-    """Stands for a mapping that is no dict. Most are headers, so the case of a key does not matter."""
+def _saved(error: BaseException, errors: list[BaseException]) -> dict[str, Any]:
+    """errors collects those that it refers to, which are named by their places in the list."""
+    slots = [name for name, _ in inspect.getmembers(type(error), inspect.ismemberdescriptor) if name[:2] != "__"]
+    given, message = dict(_read(error, [*slots, "args", "__cause__"])) | vars(error), ""
+    with suppress(Exception):  # there, the drivers put what the server has said
+        given.update(error.__reduce__()[2])  # type: ignore[arg-type]
+    with suppress(Exception):
+        message = storable(str(error)[:_LONGEST_FIELD])
+    members = inspect.getmembers(type(error), lambda it: isinstance(it, property) or inspect.isgetsetdescriptor(it))
+    getters = [it for it, _ in members if not (it[0] == "_" or it in given or it in _BODIES or _CREDENTIALS.search(it))]
+    return {
+        "error": describe(error).partition("\n")[0],
+        "message": message,
+        "classes": [_path(kind) for kind in type(error).__mro__ if issubclass(kind, Exception)],
+        "fields": {"args": [message]} | _fields(given.items(), errors),
+        "getters": _fields(_read(error, getters)),
+    }
 
-    def __missing__(self, key: object) -> Any:
-        for name, value in self.items():
-            if str(name).lower() == str(key).lower():
-                return value
-        raise KeyError(key)
 
-    def __contains__(self, key: object) -> bool:
-        return self.get(key, self) is not self
-
-    def get(self, key: object, default: Any = None) -> Any:
-        with suppress(KeyError):
-            return self[key]
-        return default
-
-
-class _Packer:
-    """Collects the errors that a value refers to, and names them by their places in the list."""
-
-    def __init__(self, error: BaseException) -> None:
-        self.errors = [error]
-        self._objects = 0
-
-    def saved(self, error: BaseException) -> dict[str, Any]:
-        members = inspect.getmembers(type(error), inspect.ismemberdescriptor)
-        names = [*(name for name, _ in members if name[:2] != "__"), "args", "__cause__"]
-        given, message = dict(_read(error, names)) | vars(error), ""
-        with suppress(Exception):  # there, the drivers put what the server has said
-            given.update(error.__reduce__()[2])  # type: ignore[arg-type]
+def _fields(given: Iterable[tuple[str, object]], errors: list[BaseException] | None = None) -> dict[str, Any]:
+    fields = {}
+    for name, value in given:
         with suppress(Exception):
-            message = storable(str(error)[:_LONGEST_FIELD])
-        getters = [it for it in _getters(type(error)) if it not in given and not _SENSITIVE.search(it)]
-        return {
-            "error": describe(error).partition("\n")[0],
-            "message": message,
-            "classes": [_path(kind) for kind in type(error).__mro__ if issubclass(kind, Exception)],
-            "fields": {"args": [message]} | self.fields(given.items()),
-            "getters": self.fields(_read(error, getters)),
-        }
-
-    def fields(self, given: Iterable[tuple[str, object]]) -> dict[str, Any]:
-        fields = {}
-        for name, value in given:
-            with suppress(Exception):
-                if not _CREDENTIALS.search(name) and len(to_json(it := self._tagged(value, 0))) <= _LONGEST_FIELD:
+            if issubclass(type(value), _SCALARS if errors is None else (*_SCALARS, *_CONTAINERS)):
+                if len(to_json(it := _tagged(value, errors or []))) <= _LONGEST_FIELD:
                     fields[name] = it
-        return fields
+            elif name == "headers":
+                fields[name] = _headers(value)
+            elif _is_response(name, value):
+                fields[name] = _response(value)
+    return fields
 
-    def _tagged(self, value: Any, depth: int) -> object:
-        """depth is the number of objects around the value. Raises if the value cannot be saved."""
-        if isinstance(value, BaseException):
-            if not any(it is value for it in self.errors):
-                self.errors.append(value)
-            return _tag("error", [it is value for it in self.errors].index(True))
-        if isinstance(value, Enum):
-            plain = value.value if isinstance(value.value, (str, int)) else value.name
-            return _tag("enum", [_path(type(value)), value.name, plain])
-        if isinstance(value, (str, bytes)) and len(value) > _LONGEST_FIELD:
-            raise EncodeError("it is too long")
-        if isinstance(value, bytes):
-            return _tag("bytes", value.hex())
-        if isinstance(value, dict) and not depth:
-            pairs = [[key, it] for key, it in value.items() if not _CREDENTIALS.search(str(key))]
-            return _tag("pairs", self._tagged(pairs, depth))
-        if isinstance(value, Mapping) or hasattr(type(value), "get_all"):  # as have the headers of urllib
-            return _tag("pairs" if type(value) is dict else "mapping", self._fitting(value.items(), depth + 1))
-        # In an object, a named tuple may be a parsed URL, whose password would lose the name that keeps it out.
-        if isinstance(value, (list, tuple, set, frozenset)) and not (depth and hasattr(value, "_fields")):
-            items = [self._tagged(it, depth) for it in value]
-            kind = next((it.__name__ for it in (tuple, set, frozenset) if isinstance(value, it)), None)
-            return _tag(kind, items) if kind else items
-        if (simple := tagged(value)) is not value and not isinstance(value, tuple):
-            return simple
-        return value if value is None or isinstance(value, (str, int, float)) else self._object(value, depth)
 
-    def _object(self, value: Any, depth: int) -> object:
-        """Further objects in it are saved only if they are plain data, so that nothing leads on to a client."""
-        is_plain = dataclasses.is_dataclass(value) or isinstance(value, SimpleNamespace)
-        is_active = callable(value) or isinstance(value, (ModuleType, io.IOBase))
-        if is_active or (depth and not is_plain) or self._objects == _MOST_OBJECTS:
-            raise EncodeError("it is no data")
-        self._objects += 1
-        names = {*getattr(value, "__dict__", ()), *_getters(type(value))}
-        public = sorted(it for it in names if it[:1] != "_" and not _SENSITIVE.search(it))
-        if not (members := self._fitting(_read(value, public), depth + 1)):
-            raise EncodeError("it has no data")
-        return _tag("object", [members, bool(value)])
+def _tagged(value: Any, errors: list[BaseException]) -> object:
+    if not issubclass(type(value), (*_SCALARS, *_CONTAINERS)):  # isinstance would wake a lazy object
+        raise EncodeError("it is no data")
+    if isinstance(value, BaseException):
+        if not any(it is value for it in errors):
+            errors.append(value)
+        return _tag("error", [it is value for it in errors].index(True))
+    if isinstance(value, Enum):
+        plain = value.value if isinstance(value.value, (str, int, float)) else value.name
+        return _tag("enum", [_path(type(value)), value.name, plain])
+    if isinstance(value, bytes):
+        return _tag("bytes", value.hex())
+    if isinstance(value, dict):
+        return _tag("pairs", _tagged([list(it) for it in value.items()], errors))
+    for kind in tuple, set, frozenset:
+        if isinstance(value, kind):
+            return _tag(kind.__name__, _tagged(list(value), errors))
+    return [_tagged(it, errors) for it in value] if isinstance(value, list) else tagged(value)
 
-    def _fitting(self, members: Iterable[tuple[object, object]], depth: int) -> list[Any]:
-        """Leaves out what cannot be saved, and then the largest members, until the rest fits into a field."""
-        sized = []
-        for key, value in islice(members, _MOST_MEMBERS):
-            with suppress(Exception):
-                if not _SENSITIVE.search(str(key)):
-                    sized.append((len(to_json(pair := self._tagged([key, value], depth))) + 1, pair))
-        while sum(size for size, _ in sized) > _LONGEST_FIELD - 100:
-            sized.remove(max(sized, key=lambda it: it[0]))
-        return [pair for _, pair in sized]
+
+def _is_response(name: str, value: object) -> bool:
+    is_named = name == "response" or _has(value, "headers")
+    return _has(value, "status_code") or _has(value, "sqlstate") or (is_named and _has(value, "status"))
+
+
+def _has(value: object, name: str) -> bool:
+    return inspect.getattr_static(value, name, value) is not value
+
+
+def _response(value: object) -> object:
+    members = _fields(_read(value, [it for it in _DETAILS if _has(value, it)]))
+    with suppress(Exception):
+        members["headers"] = _headers(value.headers)  # type: ignore[attr-defined]
+    for name, body in getattr(value, "__dict__", {}).items():  # a property would read a stream
+        if name.lstrip("_") in _BODIES and type(body) in (str, bytes) and len(body) <= _LONGEST_BODY:
+            text = body if isinstance(body, str) else body.decode(errors="replace")
+            members |= _fields([("text", text), (name.lstrip("_"), body)], [])
+    return _tag("response", members)
+
+
+def _headers(headers: Any) -> object:
+    pairs = [(str(name), str(it)) for name, it in islice(headers.items(), _MOST_HEADERS)]
+    short = [it for it in pairs if len(text := "".join(it)) <= _LONGEST_HEADER and text.isprintable()]
+    return _tag("headers", [it for it in short if not _CREDENTIALS.search(it[0])])
 
 
 def _tag(kind: str, value: object) -> dict[str, object]:
     return {TAG: kind, "value": value}
 
 
-def _getters(kind: type) -> list[str]:
-    """Other descriptors, such as an ORM's relations, may load what they return."""
-    members = {name: it for base in reversed(kind.__mro__) for name, it in vars(base).items() if name[:1] != "_"}
-    return [
-        name
-        for name, it in members.items()
-        if isinstance(it, property) or inspect.isgetsetdescriptor(it) or inspect.ismemberdescriptor(it)
-    ]
-
-
 def _read(source: object, names: Iterable[str]) -> Iterator[tuple[str, object]]:
     for name in names:
-        try:
-            value = getattr(source, name)
-        except Exception:
-            continue
-        yield name, value
+        with suppress(Exception):
+            yield name, getattr(source, name)
 
 
 def pack_error(error: BaseException, seconds: float) -> str:
     """The errors that it refers to, such as its cause, are saved with it."""
-    is_cancelled = not isinstance(error, Exception)
-    packer = _Packer(asyncio.TimeoutError("the step was cancelled") if is_cancelled else error)
-    first, *others = [packer.saved(it) for it in islice(packer.errors, _MOST_ERRORS)]
-    return to_json(first | {"others": others} | ({"cancelled_after": seconds} if is_cancelled else {}))
+    errors: list[Any] = [error if isinstance(error, Exception) else asyncio.TimeoutError("the step was cancelled")]
+    first, *others = [_saved(it, errors) for it in islice(errors, _MOST_ERRORS)]
+    return to_json(first | {"others": others} | ({} if errors[0] is error else {"cancelled_after": seconds}))
 
 
 def unpack_error(saved: dict[str, Any]) -> Exception:
@@ -201,7 +158,7 @@ def unpack_error(saved: dict[str, Any]) -> Exception:
                 error = restore(place, kind, saved["fields"])
                 # Its text or its getters may be made of something that was not saved.
                 getters = saved.get("getters", {})
-                now = json.loads(to_json(_Packer(error).fields(_read(error, getters))))
+                now = json.loads(to_json(_fields(_read(error, getters))))
                 body = {name: untagged(it, readers) for name, it in getters.items() if now.get(name, now) != it}
                 with suppress(Exception):
                     if not body and str(error) == message:
@@ -239,19 +196,13 @@ def _enum_member(saved: list[Any]) -> object:
     return value
 
 
-def _saved_object(saved: list[Any]) -> SavedObject:
-    restored = SavedObject(**dict(saved[0]))
-    restored._is_true = saved[1]  # a response of requests is false if it is an error
-    return restored
-
-
 _CONTENTS = {
     "bytes": bytes.fromhex,
     "enum": _enum_member,
     "frozenset": frozenset,
-    "mapping": SavedMapping,
-    "object": _saved_object,
+    "headers": lambda pairs: Headers([(name, value) for name, value in pairs]),
     "pairs": dict,
+    "response": lambda members: SavedResponse(**members),
     "set": set,
     "tuple": tuple,
 }

@@ -15,7 +15,7 @@ from .errors import EncodeError
 TAG = "$queen"
 
 # How each type is written and read. A datetime is also a date, so it comes first.
-_TYPES: dict[type, tuple[Callable[[Any], object], Callable[[Any], object]]] = {
+TYPES: dict[type, tuple[Callable[[Any], object], Callable[[Any], object]]] = {
     datetime: (datetime.isoformat, datetime.fromisoformat),
     date: (date.isoformat, date.fromisoformat),
     time: (time.isoformat, time.fromisoformat),
@@ -25,7 +25,7 @@ _TYPES: dict[type, tuple[Callable[[Any], object], Callable[[Any], object]]] = {
 }
 # It refuses a Decimal, which might come back as a float.
 _encode_plain = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
-READERS = {kind.__name__: read for kind, (_, read) in _TYPES.items()}
+READERS = {kind.__name__: read for kind, (_, read) in TYPES.items()}
 
 
 def pack(step: str, value: object) -> str:
@@ -52,7 +52,7 @@ def tagged(value: object) -> object:
     if isinstance(value, dict):
         items = {key: tagged(it) for key, it in value.items()}
         return {TAG: "dict", "value": items} if TAG in items else items
-    for kind, (write, _) in _TYPES.items():
+    for kind, (write, _) in TYPES.items():
         if isinstance(value, kind):
             return {TAG: kind.__name__, "value": write(value)}
     return value

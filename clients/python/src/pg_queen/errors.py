@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 import traceback
@@ -12,6 +13,7 @@ NEEDED_VERSION = "2.0"  # of the extensions queen and queen_cluster
 _LONGEST_SUMMARY = 2000
 _LONGEST_STACK = 16000
 _LIBRARIES = {"pg_queen", "asgiref", "celery", "contextlib", "django", "kombu", "sqlalchemy"}
+_PACKAGE = os.path.dirname(__file__) + os.sep
 
 
 class Error(Exception):
@@ -129,6 +131,16 @@ def storable(text: str) -> str:
     return text.replace("\0", "\\x00").encode(errors="backslashreplace").decode()
 
 
+def _handler_frames(frames: list[traceback.FrameSummary]) -> list[traceback.FrameSummary]:
+    """Leaves out this package's frames, and those of the thread that has called it."""
+    first = next((place for place, it in enumerate(frames) if it.filename.startswith(_PACKAGE)), 0)
+    return [it for it in frames[first:] if not it.filename.startswith(_PACKAGE)]
+
+
+def handler_stack(frames: list[traceback.FrameSummary]) -> str:
+    return "".join(traceback.format_list(_handler_frames(frames)[-50:]))
+
+
 def describe(error: BaseException) -> str:
     """Returns the class and message of an exception, and then its stack. Dead letters are grouped by the start."""
     kind = type(error)
@@ -137,7 +149,10 @@ def describe(error: BaseException) -> str:
         message = str(error)[:_LONGEST_SUMMARY]
     except Exception:
         message = "<str() failed>"
-    stack = "".join(traceback.format_exception(error)).rstrip()
+    report = traceback.TracebackException.from_exception(error, compact=True)
+    if kind.__name__ == "TimeoutError":  # before Python 3.11, asyncio has its own
+        report.stack[:] = _handler_frames(report.stack)
+    stack = "".join(report.format()).rstrip()
     if len(stack) > _LONGEST_STACK:
         # The gap gets no line of its own: one that is not indented would be taken for the exception.
         stack = f"{stack[: _LONGEST_STACK // 2]}     ...     {stack[-_LONGEST_STACK // 2:]}"

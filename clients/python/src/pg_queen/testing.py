@@ -7,7 +7,7 @@ import json
 import sys
 import uuid
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from difflib import get_close_matches
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
@@ -21,7 +21,7 @@ from ._drivers import Connection, awaitable, blocking, execute, execute_async, n
 from ._encoding import Headers, to_json, to_name, with_type
 from ._own_commits import OwnCommits
 from ._steps import Test
-from ._steps.failures import Point, label
+from ._steps.in_tests import Mishaps
 from ._threads import LazyEvent, run_now
 from ._worker.declaration import source_of
 from ._worker.handler_lease import HandlerLease
@@ -121,43 +121,20 @@ assert_not_enqueued = blocking(_assert_not_enqueued)
 assert_not_enqueued_async = awaitable(_assert_not_enqueued)
 
 
-@dataclass(eq=False)
-class _Mishaps:
-    """The options cancel_at and time_out, and the jobs that they have met."""
+async def _meet_waiting(run: _Run, mishaps: Mishaps, queue: str, job_id: str) -> None:
+    """For a job that has come to its waits already. run_job times out the one that is due first."""
 
-    cancel_at: str | None
-    time_out: str | None
-    cancelled: set[str] = field(default_factory=set)
-    timed_out: set[str] = field(default_factory=set)
+    async def waits() -> list[str]:
+        steps = await run(_flows.list_steps(queue, job_id, only="steps", codec=None))
+        return [it.step for it in steps if it.finished_at is None]
 
-    def cancels(self, job_id: str, point: Point) -> bool:
-        is_due = self.cancel_at in (point[0], label(point)) and job_id not in self.cancelled
-        if is_due:
-            self.cancelled.add(job_id)
-        return is_due
-
-    def times_out(self, job_id: str, point: Point, is_wait: bool) -> bool:
-        """A job may wait in a loop, so only one of its waits times out."""
-        is_due = self.time_out in (point[0], label(point)) and not (is_wait and job_id in self.timed_out)
-        if is_due:
-            self.timed_out.add(job_id)
-        return is_due
-
-    async def meet_waiting(self, run: _Run, queue: str, job_id: str) -> None:
-        """For a job that has come to its waits already."""
-        has_names = self.cancel_at or self.time_out
-        for step in await run(_flows.list_steps(queue, job_id, only="steps", codec=None)) if has_names else ():
-            name, _, number = step.step.rpartition("#")
-            point = (name, int(number)) if number.isdecimal() and int(number) > 1 else (step.step, 1)
-            if step.finished_at is None and self.cancels(job_id, point):
-                await run(_calls.cancel_job(queue, job_id))
-            elif step.finished_at is None and self.times_out(job_id, point, True):
-                await run(_calls.run_job(queue, uuid.UUID(job_id)))
-
-    def check_met(self) -> None:
-        for option, met in ("cancel_at", self.cancelled), ("time_out", self.timed_out):
-            if (name := getattr(self, option)) is not None and not met:
-                raise AssertionError(f"{option}={name!r}: no job came to a new step or an unfinished wait of that name")
+    if mishaps.cancel_at and job_id not in mishaps.cancelled and mishaps.cancel_at in await waits():
+        await run(_calls.cancel_job(queue, job_id))
+        mishaps.cancelled.add(job_id)
+    elif mishaps.time_out and mishaps.time_out in await waits():
+        await run(_calls.run_job(queue, uuid.UUID(job_id)))
+        if mishaps.time_out not in await waits():
+            mishaps.timed_out.add(job_id)
 
 
 async def _command(run: _Run, sql: str) -> str | None:
@@ -228,7 +205,7 @@ async def _run_jobs(
     scheduled: bool,
     raise_errors: bool,
     replay: bool,
-    mishaps: _Mishaps,
+    mishaps: Mishaps,
 ) -> int:
     if not (handlers := app._handlers_of(queues)):
         warn("run_jobs has no handler to run: import the modules that add them to the app")
@@ -236,7 +213,7 @@ async def _run_jobs(
     work_queues = [handler.queue for handler in handlers if handler.group is None]
     for queue in work_queues if mishaps.cancel_at or mishaps.time_out else ():
         for job in await run(_calls.list_jobs(queue, "waiting")):
-            await mishaps.meet_waiting(run, queue, str(job.id))
+            await _meet_waiting(run, mishaps, queue, str(job.id))
     for queue in work_queues if scheduled else ():
         for job in await run(_calls.list_jobs(queue, "scheduled, retrying, waiting")):
             if job.state != "waiting" or (job.wait_reason in ("sleep", "signal") and job.wait_until):
@@ -259,7 +236,9 @@ async def _run_jobs(
     finally:
         if taken_again:
             await run(_report(taken_again))
-    mishaps.check_met()
+    for option, met in ("cancel_at", mishaps.cancelled), ("time_out", mishaps.timed_out):
+        if (name := getattr(mishaps, option)) is not None and not met:
+            raise AssertionError(f"{option}={name!r}: no job came to a new step or an unfinished wait of that name")
     return count
 
 
@@ -279,7 +258,7 @@ def _may_run_again(lease: HandlerLease) -> bool:
 
 
 async def _handle_with_steps(
-    conn: Connection, run: _Run, resolve: Resolve, task: Task, replay: bool, mishaps: _Mishaps
+    conn: Connection, run: _Run, resolve: Resolve, task: Task, replay: bool, mishaps: Mishaps
 ) -> None:
     """Repeats the calls that a wait has rolled back on its way out, since a worker would have made them elsewhere."""
     calls: list[Call[Any]] = []
@@ -305,11 +284,11 @@ async def _handle_with_steps(
             if (await run(lease.steps.awaiting("any", wait=False)))["outcome"] != "lost":
                 for call in calls:
                     await run(call)
-            await mishaps.meet_waiting(run, task.handler.queue, lease.taken["id"])
+            await _meet_waiting(run, mishaps, task.handler.queue, lease.taken["id"])
 
 
 async def _run_task(
-    conn: Connection, run: _Run, resolve: Resolve, task: Task, raise_errors: bool, replay: bool, mishaps: _Mishaps
+    conn: Connection, run: _Run, resolve: Resolve, task: Task, raise_errors: bool, replay: bool, mishaps: Mishaps
 ) -> None:
     is_recorded = False
     try:
@@ -355,7 +334,7 @@ def run_jobs(
     async def run(call: Call[T]) -> T:
         return execute(conn, call)
 
-    mishaps = _Mishaps(cancel_at, time_out)
+    mishaps = Mishaps(cancel_at, time_out)
     return run_now(_run_jobs(conn, run, _resolve_without_loop, app, queues, scheduled, raise_errors, replay, mishaps))
 
 
@@ -371,7 +350,7 @@ async def run_jobs_async(
     time_out: str | None = None,
 ) -> int:
     """Like run_jobs, on an asynchronous connection."""
-    run, mishaps = partial(execute_async, conn), _Mishaps(cancel_at, time_out)
+    run, mishaps = partial(execute_async, conn), Mishaps(cancel_at, time_out)
     return await _run_jobs(conn, run, awaited, app, queues, scheduled, raise_errors, replay, mishaps)
 
 

@@ -2,7 +2,10 @@
 
 import asyncio
 import builtins
+import contextvars
 import logging
+import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -11,7 +14,7 @@ from functools import partial
 import pytest
 from support import PATIENCE
 
-from pg_queen import Cancelled, Fail, NewJob, Postpone, Retry, cancel_job, enqueue, get_job, signal_job
+from pg_queen import Cancelled, Fail, NewJob, Postpone, Retry, enqueue, get_job, signal_job
 from pg_queen.testing import make_job, run_jobs
 
 HOUR = 3600
@@ -24,54 +27,6 @@ def fail(error):
 @pytest.fixture(autouse=True)
 def history(q):
     q.create(keep_finished="1 day", retry_delay="1 hour", visibility_timeout="1 hour")
-
-
-@pytest.fixture(params=["worker", "run_jobs"])
-def play(request, db, jobs, drain):
-    """Returns a function that runs what is ready."""
-    if request.param == "worker":
-        yield drain
-    else:
-        with db.transaction(force_rollback=True):
-            yield lambda: run_jobs(db, jobs, raise_errors=False)
-
-
-class Order:
-    """One job, and the steps that have run."""
-
-    def __init__(self, db, q):
-        self.db, self.q, self.done = db, q, []
-
-    def place(self, **options):
-        self.id = enqueue(self.db, self.q.name, 1, **options)
-
-    def step(self, job, name, **options):
-        return job.step(name, partial(self.done.append, name), **options)
-
-    async def step_async(self, job, name):
-        return await job.step_async(name, partial(self.done.append, name))
-
-    def signal(self, name, value=None):
-        signal_job(self.db, self.q.name, self.id, name, value)
-
-    def cancel(self):
-        return cancel_job(self.db, self.q.name, self.id)
-
-    def run_now(self):
-        self.q.column("SELECT queen.run_job(%s, %s)", self.id)
-
-    @property
-    def job(self):
-        return get_job(self.db, self.q.name, self.id)
-
-    @property
-    def outcome(self):
-        return self.job.state, self.done
-
-
-@pytest.fixture
-def order(db, q):
-    return Order(db, q)
 
 
 @pytest.mark.parametrize("wait", ["signal", "sleep", "children"])
@@ -102,14 +57,14 @@ def test_a_job_that_is_cancelled_in_a_wait_cleans_up(q, other, jobs, play, order
 def test_a_running_step_ends_and_the_next_one_is_cancelled_in_each_run(q, jobs, play, order):
     @jobs.work(q.name)
     def handler(job):
-        with job.cancellable():
-            try:
-                job.step("charge", lambda: [order.cancel(), order.step(job, "inner")])
-                order.step(job, "ship")
-            except Cancelled:
-                order.step(job, "refund")
-                job.wait_for_signal("refunded")
-                order.step(job, "mail")
+        with suppress(Cancelled), job.cancellable():
+            job.step("charge", lambda: [order.cancel(), order.step(job, "inner")])
+            with suppress(Exception):
+                order.step(job, "optional")
+            order.step(job, "ship")
+        order.step(job, "refund")
+        job.wait_for_signal("refunded")
+        order.step(job, "mail")
 
     order.place()
     play()
@@ -136,8 +91,8 @@ def test_a_replay_gets_the_cancellation_after_the_same_failures(q, jobs, drain, 
     assert order.outcome == ("cancelled", ["try", "refund"])
 
 
-def caused_by(cause):
-    error = RuntimeError()
+def caused_by(cause, kind=RuntimeError):
+    error = kind()
     error.__cause__ = cause
     return error
 
@@ -146,8 +101,9 @@ def caused_by(cause):
     ("wrap", "state"),
     [
         (lambda it: it, "cancelled"),
-        (caused_by, "cancelled"),
-        (lambda it: builtins.ExceptionGroup("", [it, caused_by(it)]), "cancelled"),
+        (lambda it: builtins.ExceptionGroup("", [it, builtins.ExceptionGroup("", [it])]), "cancelled"),
+        (caused_by, "retrying"),
+        (lambda it: caused_by(it, Fail), "dead"),
         (lambda it: builtins.ExceptionGroup("", [it, OSError("the refund")]), "retrying"),
         (lambda it: OSError("the refund"), "retrying"),
     ],
@@ -210,7 +166,8 @@ def test_a_branch_that_gather_leaves_behind_is_cancelled_too(q, jobs, drain, ord
         async def ship():
             await job.step_async("pack", is_packing.set)
             await is_cancelled.wait()
-            await order.step_async(job, "ship")
+            with job.cancellable():
+                await asyncio.gather(order.step_async(job, "ship"))
 
         with suppress(Cancelled), job.cancellable():
             await asyncio.gather(pay(), shipping := asyncio.create_task(ship()))
@@ -219,6 +176,141 @@ def test_a_branch_that_gather_leaves_behind_is_cancelled_too(q, jobs, drain, ord
     order.place()
     drain()
     assert order.outcome == ("cancelled", ["refund"])
+
+
+def test_a_cleanup_inside_the_block_is_a_dead_letter_until_it_is_moved(q, jobs, drain, order):
+    @jobs.work(q.name)
+    def handler(job):
+        with suppress(Cancelled), job.cancellable():
+            try:
+                job.step("charge", order.cancel)
+                order.step(job, "ship")
+            except Cancelled:
+                if not is_moved:
+                    order.step(job, "refund")
+        if is_moved:
+            order.step(job, "refund")
+
+    is_moved = False
+    order.place()
+    drain()
+    assert order.outcome == ("dead", [])
+    assert order.job.last_error == (
+        'step "refund" is inside a cancellable block, so the cancellation has skipped it\n'
+        "Move the cleanup behind the block. Then retry the job."
+    )
+    is_moved = True
+    order.run_now()
+    drain()
+    assert order.outcome == ("cancelled", ["refund"])
+
+
+async def in_task_group(*branches):
+    async with asyncio.TaskGroup() as group:
+        for branch in branches:
+            group.create_task(branch)
+
+
+IN_TASK_GROUP = pytest.param(in_task_group, marks=pytest.mark.skipif(sys.version_info < (3, 11), reason="Python 3.11"))
+
+
+@pytest.mark.parametrize("join", [asyncio.gather, IN_TASK_GROUP])
+@pytest.mark.parametrize("refund", ["succeeds", "fails", "is not needed"])
+def test_an_escaping_cancellation_lets_the_other_branches_clean_up(q, jobs, drain, order, join, refund):
+    @jobs.work(q.name)
+    async def handler(job):
+        is_packing, has_left = asyncio.Event(), asyncio.Event()
+
+        async def pay():
+            await is_packing.wait()
+            order.cancel()
+            with job.cancellable():
+                await order.step_async(job, "charge")
+
+        async def ship():
+            try:
+                with job.cancellable():
+                    await job.step_async("pack", lambda: is_packing.set() or has_left.wait())
+                    await order.step_async(job, "ship")
+            except Cancelled:
+                with suppress(KeyError):
+                    await job.step_async("refund", lambda: order.done.append("refund") or fail_as_told())
+                raise
+
+        try:
+            await join(pay(), ship())
+        finally:
+            has_left.set()
+
+    def fail_as_told():
+        if refund != "succeeds":
+            raise OSError("503") if refund == "fails" else KeyError()
+
+    order.place()
+    drain()
+    assert order.outcome == ("retrying" if refund == "fails" else "cancelled", ["refund"])
+
+
+@pytest.mark.parametrize("join", [IN_TASK_GROUP])
+def test_a_cleanup_that_is_cut_off_fails_the_attempt(q, jobs, drain, order, join):
+    @jobs.work(q.name)
+    async def handler(job):
+        is_refunding = asyncio.Event()
+
+        async def branch(name, cleanup):
+            try:
+                with job.cancellable():
+                    await order.step_async(job, name)
+            finally:
+                await cleanup()
+
+        with job.cancellable():
+            await job.step_async("charge", order.cancel)
+        refund = partial(job.step_async, "refund", lambda: is_refunding.set() or asyncio.Event().wait())
+        await join(branch("a", is_refunding.wait), branch("b", refund))
+
+    order.place()
+    drain()
+    assert order.job.state == "retrying" and 'step "refund" of the cleanup was cut off' in order.job.last_error
+
+
+def test_a_thread_in_the_block_is_cancelled_and_its_failed_cleanup_counts(q, jobs, drain, order):
+    @jobs.work(q.name)
+    def handler(job):
+        is_refunding, has_left = threading.Event(), threading.Event()
+
+        def ship(context):
+            with suppress(Cancelled):
+                context.run(order.step, job, "ship")
+            job.step("refund", lambda: is_refunding.set() or fail(OSError(has_left.wait(PATIENCE))))
+
+        with job.cancellable():
+            job.step("charge", order.cancel)
+            try:
+                order.step(job, "mail")
+            finally:
+                pool.submit(ship, contextvars.copy_context())
+                is_refunding.wait(PATIENCE)
+                has_left.set()
+
+    order.place()
+    with ThreadPoolExecutor() as pool:
+        drain()
+    assert order.outcome == ("retrying", []) and order.job.last_error.startswith("OSError: True")
+
+
+def test_a_cancellation_postpones_the_other_jobs_of_its_batch(db, q, jobs, drain, order):
+    @jobs.work_batch(q.name, batch_size=2)
+    def handler(batch):
+        for job in batch:
+            with job.cancellable():
+                job.step("charge", order.cancel if job.message == 1 else int)
+                order.step(job, "ship")
+
+    order.place()
+    other = enqueue(db, q.name, 2, max_attempts=1)
+    drain()
+    assert (order.outcome, get_job(db, q.name, other).state) == (("cancelled", ["ship"]), "completed")
 
 
 def test_an_early_signal_saves_a_failure_and_asks_for_cleanup(q, jobs, drain, order):
@@ -301,6 +393,40 @@ def test_the_handler_sees_only_the_last_error_of_a_step(q, jobs, play, order, li
     assert order.outcome == (("completed", [*tries, "decline"]) if is_caught else ("dead", tries))
 
 
+@pytest.mark.parametrize("hangs", [False, True])
+def test_a_last_attempt_is_the_last_despite_the_limit_of_another_step(q, jobs, drain, order, hangs):
+    @jobs.work(q.name)
+    def handler(job):
+        def pay():
+            order.step(job, "token", max_attempts=3)
+            job.step("call", partial(job.cancelled.wait, PATIENCE) if hangs else lambda: 1 / 0, time_limit=limit)
+
+        limit = 0.01 if hangs else None
+        job.step("payout", pay, max_attempts=1)
+
+    order.place()
+    drain()
+    assert order.outcome == ("dead", ["token"])
+
+
+@pytest.mark.parametrize("verdict", [Postpone, Retry])
+def test_a_last_failure_is_saved_before_the_handler_asks_to_run_again(q, jobs, play, order, verdict):
+    @jobs.work(q.name)
+    def handler(job):
+        try:
+            job.step("payout", lambda: fail(OSError(order.done.append("payout"))), max_attempts=1)
+        except OSError as error:
+            order.done.append("caught")
+            if order.done.count("caught") == 1:
+                raise verdict(HOUR) from error
+
+    order.place()
+    play()
+    order.run_now()
+    play()
+    assert order.outcome == ("completed", ["payout", "caught", "caught"])
+
+
 def test_fail_reaches_the_handler_in_any_attempt(db, q, jobs, drain, order):
     @jobs.work(q.name)
     def handler(job):
@@ -348,6 +474,7 @@ def test_the_time_limit_of_a_plain_step_fails_the_attempt(q, jobs, drain, order)
     drain()
     assert order.outcome == ("retrying", ["quick"])
     assert order.job.last_error.startswith('TimeoutError: step "charge" took longer than 0.01 s')
+    assert "in handler" in order.job.last_error and "/pg_queen/" not in order.job.last_error
 
 
 def test_the_time_limit_of_an_async_step_is_its_failure(q, jobs, drain, order):
@@ -372,6 +499,11 @@ def test_the_time_limit_of_an_async_step_is_its_failure(q, jobs, drain, order):
 def test_a_bad_limit_is_refused_at_the_call(option, value):
     with pytest.raises((TypeError, ValueError)):
         make_job(1).step("charge", pytest.fail, **{option: value})
+
+
+def test_max_attempts_has_the_limit_of_the_server():
+    with pytest.raises(ValueError, match="32767"):
+        make_job(1).step("charge", pytest.fail, max_attempts=32_768)
 
 
 @pytest.mark.parametrize("way", ["step", "wait", "children", "return", "complete"])
@@ -404,7 +536,8 @@ def test_a_replay_that_goes_another_way_after_a_failure_stops(db, q, jobs, drain
     assert (order.outcome, q.messages()) == (("dead", ["refund"]), [1])
     assert order.job.last_error == (
         f'after the failure of step "reserve", an earlier run went on to "refund", but this one to {now}\n'
-        "Branch only on what a saved error keeps, and guard new or removed steps with had_passed. Then retry the job."
+        "Branch only on what a saved error keeps, put conditions that steps change inside steps, and guard new or"
+        " removed steps with had_passed. Then retry the job."
     )
 
 
@@ -499,7 +632,7 @@ def shop(db, q, other, jobs, order):
         ([{"time_out": "approval", "cancel_at": "approval#2"}], "cancelled", "check charge refund"),
         ([{"time_out": "pack"}], "completed", "check charge refund"),
         ([{"time_out": "approval"}], "waiting", "check charge"),
-        ([{}, {"time_out": "approval"}, {"time_out": "approval"}], "completed", "check charge refund"),
+        ([{}, {"time_out": "approval"}, {"time_out": "approval#2"}], "completed", "check charge refund"),
     ],
 )
 def test_run_jobs_cancels_and_times_out(shop, order, calls, state, done):
@@ -517,13 +650,19 @@ def test_run_jobs_times_out_a_step_and_refuses_a_name_without_effect(shop, order
             shop(scheduled=True, **{option: name})
 
 
-def test_an_async_handler_can_catch_the_timeout_of_a_test(db, q, jobs, order):
+def test_run_jobs_refuses_a_timeout_that_a_cancellation_has_overtaken(shop):
+    with pytest.raises(AssertionError, match="time_out='approval': no job came"):
+        shop(cancel_at="approval", time_out="approval")
+
+
+@pytest.mark.parametrize(("limit", "outcome"), [(HOUR, ("completed", ["decline"])), (None, ("retrying", []))])
+def test_an_async_handler_can_catch_only_a_steps_own_timeout_in_a_test(db, q, jobs, order, limit, outcome):
     @jobs.work(q.name)
     async def handler(job):
         with suppress(asyncio.TimeoutError):
-            await order.step_async(job, "charge")
+            await job.step_async("charge", pytest.fail, time_limit=limit)
         await order.step_async(job, "decline")
 
     order.place()
-    run_jobs(db, jobs, time_out="charge")
-    assert order.outcome == ("completed", ["decline"])
+    run_jobs(db, jobs, time_out="charge", raise_errors=False)
+    assert order.outcome == outcome

@@ -5,7 +5,6 @@ import enum
 import json
 import threading
 import urllib.request
-from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from types import SimpleNamespace
 
@@ -94,12 +93,6 @@ Reason = enum.Enum("Reason", "SOLD_OUT OTHER")
 Part = enum.Flag("Part", "CARD BANK")
 
 
-@dataclass(slots=True)
-class Offer:
-    reason: Reason
-    seller: object
-
-
 class Refused(Exception):
     def __init__(self, **fields):
         vars(self).update(fields)
@@ -109,20 +102,27 @@ class Refused(Exception):
         return self.check()
 
 
-def test_an_error_keeps_enums_sets_getters_and_plain_objects(db):
-    seller = SimpleNamespace(name="acme", api_token=SECRET, lock=threading.Lock())
-    fields = {"parts": Part.CARD | Part.BANK, "seats": {1, (2, 3)}, "problems": {"password": "too short"}}
-    error = Refused(offer=Offer(Reason.SOLD_OUT, seller), check=lambda: True, headers=HEADERS | {"a": 1}, **fields)
-    copy = replayed(db, error)
-    assert {name: getattr(copy, name) for name in fields} == fields and copy.headers == {"a": 1}
-    assert (copy.offer.reason, vars(copy.offer.seller), copy.is_final) == (Reason.SOLD_OUT, {"name": "acme"}, True)
+def test_an_error_keeps_enums_sets_getters_and_data_of_any_name(db):
+    fields = {"parts": Part.CARD | Part.BANK, "seats": {1, (2, Reason.OTHER)}, "problems": {"password": "too short"}}
+    fields |= {"authorization": "auth_1", "request": {"api_key": "public"}}
+    copy = replayed(db, Refused(check=lambda: True, **fields))
+    assert {name: getattr(copy, name) for name in fields} == fields and copy.is_final is True
 
 
-def test_a_large_or_circular_object_is_cut(db):
-    node = SimpleNamespace(status=500, text="x" * 9990, body=b"x" * 10**6)
-    node.left = node.right = node
-    error = Refused(node=node, check=None)
-    assert replayed(db, error).node.status == 500 and len(pack_error(error, 0)) < 11_000
+def test_saving_an_error_reads_no_other_objects_and_no_streams(db):
+    reads = []
+
+    class Lazy:
+        status, email = "paid", SECRET
+        __class__ = orders = content = text = property(reads.append)
+
+    class Streamed(Lazy):
+        status_code = 502
+
+    large = SimpleNamespace(status_code=500, text="x" * 9000, email=SECRET)
+    copy = replayed(db, Refused(user=Lazy(), users=[Lazy()], response=Streamed(), other=large))
+    assert (reads, vars(copy).keys(), vars(copy.other)) == ([], {"response", "other"}, {"status_code": 500})
+    assert copy.response.status_code == 502
 
 
 def test_an_unknown_enum_gives_way_to_its_value():

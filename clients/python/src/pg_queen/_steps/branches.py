@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator
+import time
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
@@ -22,6 +23,7 @@ class Site:
 
     caller: object
     """Equal for calls that surely come from the same branch of the code."""
+    is_main: bool
     is_nested: bool
     is_aside: bool
     """A replay need not come to it, since it is in another step or beside one."""
@@ -56,13 +58,19 @@ class Branches:
         is_main = caller == (self.root or self.thread)
         if not is_main and isinstance(caller, int):  # a pool's thread serves several branches
             caller = object()
-        is_aside = is_nested or self.calls > 0 or not is_main
-        return Site(caller, is_nested, is_aside)
+        return Site(caller, is_main, is_nested, is_nested or self.calls > 0 or not is_main)
 
     @property
     def are_between_calls(self) -> bool:
         """Is a branch at work that may yet come to a step or wait?"""
         return not self._seen <= self.parked.keys()
+
+    async def let_finish(self, is_interrupted: Callable[[], bool], is_async: bool) -> None:
+        """A cancellation may end the handler while its other branches have yet to clean up."""
+        idle = 0
+        while idle <= (PATIENCE if self._seen else 1) and not is_interrupted():
+            await pause(PAUSE, is_async)
+            idle = 0 if self.calls else idle + 1
 
     @asynccontextmanager
     async def turn(self, rank: int) -> AsyncIterator[None]:
@@ -76,6 +84,10 @@ class Branches:
             yield
         finally:
             self._ranks = tuple(it for it in self._ranks if it != rank)
+
+
+async def pause(seconds: float, is_async: bool) -> None:
+    await asyncio.sleep(seconds) if is_async else time.sleep(seconds)
 
 
 async def let_results_arrive() -> None:

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias
 
-from .._verdicts import Cancelled
-from .branches import Branch, Site
+from .._verdicts import Cancelled, Postpone, Retry
+from .branches import Site
 
 # The name of a step or wait, and its round.
 Point: TypeAlias = tuple[str, int]
@@ -18,7 +18,6 @@ class Failure(NamedTuple):
     number: int
     error: BaseException
     site: Site
-    branch: Branch = None
     seconds: float = 0
 
 
@@ -52,17 +51,24 @@ class Failures:
         self.expected.pop(point, None)
 
     def saved_cause(self, error: BaseException) -> Failure | None:
-        """Returns a saved failure that has led to the error. A cancellation is none."""
+        """Returns a saved failure that has led to the error."""
         # A replayed error lacks the attributes that could not be saved.
-        pending, seen = [error, error.__context__ if isinstance(error, AttributeError) else None], set()
+        causes = self._causes(error, error.__context__ if isinstance(error, AttributeError) else None)
+        return next((it for it in causes if it not in self.unsaved), None)
+
+    def is_final(self, error: BaseException) -> bool:
+        """Does the error come from a step's last attempt? A verdict of the handler's own does not."""
+        is_verdict = isinstance(error, (Postpone, Retry))
+        causes = self.by_error.get(id(error), []) if is_verdict else self._causes(error, error.__context__)
+        return any(it.site.is_last and it in self.unsaved for it in causes)
+
+    def _causes(self, *errors: BaseException | None) -> list[Failure]:
+        pending, seen = list(errors), {}
         for cause in pending:
-            if isinstance(cause, BaseException) and id(cause) not in seen:
-                seen.add(id(cause))
-                pending += cause.__cause__, *_members(cause)
-                for failure in () if isinstance(cause, Cancelled) else self.by_error.get(id(cause), ()):
-                    if failure not in self.unsaved:
-                        return failure
-        return None
+            if cause is not None and id(cause) not in seen and not isinstance(cause, Cancelled):
+                seen[id(cause)] = self.by_error.get(id(cause), [])
+                pending += cause.__cause__, *members(cause)
+        return [it for failures in seen.values() for it in failures]
 
     def other_way(self, point: Point | None) -> str | None:
         """Says why the run must not go on to this point, or without one, to its end."""
@@ -70,8 +76,8 @@ class Failures:
             now = f'"{label(point)}"' if point else "its end"
             return (
                 f'after the failure of step "{failure.step}", an earlier run went on to "{label(earlier)}", but this'
-                f" one to {now}\nBranch only on what a saved error keeps, and guard new or removed steps with"
-                " had_passed. Then retry the job."
+                f" one to {now}\nBranch only on what a saved error keeps, put conditions that steps change inside"
+                " steps, and guard new or removed steps with had_passed. Then retry the job."
             )
         return None
 
@@ -84,16 +90,6 @@ def label(point: Point) -> str:
     return point[0] if point[1] == 1 else f"{point[0]}#{point[1]}"
 
 
-def is_cancellation(error: BaseException | None, seen: frozenset[int] = frozenset()) -> bool:
-    """A group must have nothing else, since the other errors need their retry."""
-    if error is None or id(error) in seen:
-        return False
-    seen |= {id(error)}
-    if members := _members(error):
-        return all(is_cancellation(it, seen) for it in members)
-    return isinstance(error, Cancelled) or is_cancellation(error.__cause__, seen)
-
-
-def _members(error: BaseException) -> tuple[BaseException, ...]:
-    members = getattr(error, "exceptions", None)  # of a TaskGroup
-    return tuple(it for it in members if isinstance(it, BaseException)) if isinstance(members, tuple) else ()
+def members(error: BaseException | None) -> tuple[BaseException, ...]:
+    found = getattr(error, "exceptions", None)  # of a TaskGroup
+    return tuple(it for it in found if isinstance(it, BaseException)) if isinstance(found, tuple) else ()

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, Protocol
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from .._drivers import Connection, nesting
-from .failures import Point
 
 
-class Mishaps(Protocol):
-    """What a test wants to happen when a job comes to a new step or an unfinished wait."""
+@dataclass(eq=False)
+class Mishaps:
+    """The options cancel_at and time_out, and the ids of the jobs on which they have acted."""
 
     cancel_at: str | None
-
-    def cancels(self, job_id: str, point: Point) -> bool: ...
-
-    def times_out(self, job_id: str, point: Point, is_wait: bool) -> bool: ...
+    time_out: str | None
+    cancelled: set[str] = field(default_factory=set)
+    timed_out: set[str] = field(default_factory=set)
 
 
 class Test(NamedTuple):

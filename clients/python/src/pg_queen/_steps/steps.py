@@ -22,13 +22,14 @@ from .._drivers import Connection, execute, execute_async
 from .._encoding import Duration, interval, to_choice, to_json, to_name
 from .._flows import flow_json
 from .._saved_errors import pack_error, unpack_error
+from .._threads import run_now
 from .._using import Transaction, called
 from .._values import pack, unpack
 from .._verdicts import Cancelled, Fail, Postpone
 from ..errors import EncodeError, OutcomeUnknown, WrongNode, describe, sqlstate
-from .branches import PATIENCE, PAUSE, Branch, Branches, Site, cancel_later, current, let_results_arrive
-from .cancellation import BLOCKS, Block, Cleanup
-from .failures import Failure, Failures, Point, is_cancellation
+from .branches import PATIENCE, PAUSE, Branches, Site, cancel_later, current, let_results_arrive, pause
+from .cancellation import BLOCKS, Cleanup, cancellations
+from .failures import Failure, Failures, Point, label
 from .in_tests import Test
 from .limits import Limits, overrun, within
 from .store import Store, Suspended, json_call
@@ -65,7 +66,7 @@ class Framework:
     def perform(
         self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool, is_async: bool
     ) -> Awaitable[Any]:
-        return steps.perform(name, work, own, is_async, current(is_async))
+        return steps.perform(name, work, own, is_async)
 
     def check_children(self, jobs: list[object]) -> None:
         pass
@@ -87,15 +88,13 @@ def _claiming(
 
     async def claimed(self: Steps, name: str, is_async: bool, /, *args: P.args, **kwargs: P.kwargs) -> T:
         site = self.branches.site(self.current_step is not None)
-        if BLOCKS.get() and not site.is_nested and (blocks := [it for it in BLOCKS.get() if it.owner is self]):
-            site.is_cancellable = not self.cleanup or self.cleanup.is_pending_for(site.caller, blocks)
+        site.is_cancellable = self in BLOCKS.get() and not site.is_nested
         while is_async and self.waits_in_progress:
             await asyncio.sleep(PAUSE)
-        has_ended = self.end or self.refusal or self.retried or self.branches.is_closed
-        if has_ended or (self.cancelled and self.cancelled.is_set()):
+        if self.end or self.refusal or self.retried or self.branches.is_closed or self.is_interrupted():
             self._late_calls += 1
             if self.is_stuck:  # it must leave the event loop and the processor to others
-                await _pause(0.1, is_async)
+                await pause(0.1, is_async)
             self._check_goes_on()
         if (name := to_name(name)) in (None, "needs"):
             raise ValueError(f"a step cannot be named {name!r}")
@@ -108,13 +107,25 @@ def _claiming(
             raise ValueError(f"this job already has a step named {name!r}: in a loop, add the item to the name")
         self._rounds[name] = self._rounds.get(name, 0) + is_signal
         self._failures.note_call((name, self._rounds[name] or 1))
+        if cleanup := None if site.is_cancellable or site.is_nested else self.cleanup:
+            cleanup.skipped = None
+            cleanup.unfinished.pop(name, None)
         self.branches.begin_call(is_async)
         try:
-            return await act(self, name, is_async, site, *args, **kwargs)
+            try:
+                return await act(self, name, is_async, site, *args, **kwargs)
+            except asyncio.CancelledError:
+                if not (self.cleanup and site.is_cancellable) or self.is_interrupted():
+                    raise
+                # A TaskGroup cancels the other tasks at the first Cancelled, but they must come to their own.
+                self._failures.unsaved = tuple(it for it in self._failures.unsaved if it.site is not site)
+                return await act(self, name, is_async, site, *args, **kwargs)
         except BaseException as error:
             # The handler may try it again. But a cancelled wait has ended, so the next one is another round.
             if not (is_signal and isinstance(error, Cancelled)) and (rounds := self._rounds.pop(name, 0)) > 1:
                 self._rounds[name] = rounds - 1
+            if cleanup and act.__name__ == "step" and not site.is_main:
+                cleanup.unfinished[name] = error, site.caller
             # Trouble with the server or the codec is no failure of the step, and a replay would not see it.
             is_foreign = id(error) not in self._failures.by_error and not isinstance(error, Cancelled)
             if isinstance(error, Exception) and is_foreign:
@@ -131,17 +142,13 @@ class Steps(Store):
     framework: Framework = _PLAIN
     test: Test | None = None
     is_stopping: Callable[[], bool] = bool
-    taken: dict[str, Any] = field(default_factory=dict)
-    """The delivery, whose "is_last" follows the steps."""
+    is_last: bool = False
+    """Whether the job becomes a dead letter if this attempt fails."""
     has_one_attempt: bool = False
     deadlines: dict[str, tuple[float, str]] = field(default_factory=dict)
     """For the worker to watch: when the limit of each plain step under way ends, and the error's text."""
     watch_by: Callable[[float], None] | None = None
     is_one_transaction: bool = False
-    refusal: Exception | None = None
-    """Decides the outcome, even if the handler catches it."""
-    retried: Exception | None = None
-    """The error of a step that has attempts left. It ends this one, and the handler does not see it."""
     cleanup: Cleanup | None = None
     """Set once the handler has got Cancelled, so the job will end as cancelled."""
     has_worked: bool = False
@@ -162,9 +169,6 @@ class Steps(Store):
     def is_stuck(self) -> bool:
         return self._late_calls > _MOST_LATE_CALLS and not self.is_in_batch
 
-    def cancellable(self) -> Block:
-        return Block(self)
-
     @_claiming
     async def step(
         self,
@@ -182,13 +186,19 @@ class Steps(Store):
         if outcome == "absent":
             if self._failures.unsaved or self._failures.expected or self.test:
                 await self._go_on((name, 1), is_async, site)
+            if self.cleanup and site.is_cancellable:  # unsaved, so that the step can be moved behind the block
+                if site.caller in self.cleanup.callers:
+                    self.cleanup.skipped = self.cleanup.skipped or name
+                await pause(0, is_async)  # a loop may catch it again and again
+                raise self._cancellation(site)
             if self.is_stopping() and not (self.is_in_batch or site.is_nested):
                 self._unwind("stopped")
             # A test may have just cancelled a job that has not asked for cleanup.
             if self.run and (site.is_cancellable or limits.max_attempts or (self.test and self.test.mishaps.cancel_at)):
                 await self._begin(name, is_async, site, limits.max_attempts)
-            if self.test and self.test.mishaps.times_out(self.job_id, (name, 1), False):
-                work = partial(self._time_out, overrun(name, limits.seconds), is_async)
+            if self.test and self.test.mishaps.time_out == name:
+                self.test.mishaps.timed_out.add(self.job_id)
+                work = partial(self._time_out, overrun(name, limits.seconds), is_async and bool(limits.seconds))
             elif limits.seconds and self.run and not self.test:
                 work = partial(within if is_async else self._watched, name, limits.seconds, work)
             self._sites[name] = site
@@ -197,8 +207,9 @@ class Steps(Store):
             finally:
                 del self._sites[name]
             self.has_worked = True
-            if self.run and not (self._sites and any(it.is_last is not None for it in self._sites.values())):
-                self._set_last(self.has_one_attempt)  # the attempts count anew
+            if self.run:  # the attempts count anew, unless a step under way has its own
+                lasts = [it.is_last for it in self._sites.copy().values() if it.is_last is not None]
+                self.is_last = any(lasts) if lasts else self.has_one_attempt
         return unpack(name, unseal(self.codec, stored))
 
     @_claiming
@@ -279,8 +290,14 @@ class Steps(Store):
         """Returns what counts as the handler's exception. A retry would only replay a saved failure."""
         if self.retried or self.refusal:
             return self.retried or self.refusal
-        if error is None or (self.cleanup and is_cancellation(error)):
-            if not self.end and (text := self._failures.other_way(None)):
+        if error is None or (self.cleanup and cancellations(error)):
+            if self.cleanup and self.branches.calls and not self.branches.root:  # those of threads
+                run_now(self.branches.let_finish(self.is_interrupted, False))
+            if self.end or self.retried or self.refusal:
+                return self.retried or self.refusal
+            if self.cleanup and (hidden := self.cleanup.hidden_error(error is not None, self._failures)):
+                return self.verdict(hidden)
+            if text := self._why_not_complete():
                 self.refusal = Fail(text)
         elif failure := self._failures.saved_cause(error):
             summary = describe(error).partition("\n")[0]
@@ -291,14 +308,34 @@ class Steps(Store):
             )
             self.refusal.__cause__ = error
         else:
+            if any(it.site.is_last for it in self._failures.unsaved):
+                self.is_last = self._failures.is_final(error) or self.has_one_attempt
             return error
         return self.refusal
+
+    async def allows_retry(self, verdict: BaseException, is_async: bool) -> bool:
+        """Keeps a step from running after its last attempt. The server may have dropped its limit for another's."""
+        if self._failures.is_final(verdict):
+            return False
+        with suppress(Exception, Suspended):
+            for failure in [it for it in self._failures.unsaved if it.site.is_last]:
+                await self._save_failure(failure, is_async, None)
+            return True
+        return False
+
+    def _why_not_complete(self) -> str | None:
+        if self.cleanup and self.cleanup.skipped:
+            return (
+                f'step "{self.cleanup.skipped}" is inside a cancellable block, so the cancellation has skipped it\n'
+                "Move the cleanup behind the block. Then retry the job."
+            )
+        return self._failures.other_way(None)
 
     def check_can_complete(self) -> None:
         """For a handler that completes its job itself."""
         if self.retried or self.refusal:
             self._stop("has failed, and cannot go on")
-        if text := self._failures.other_way(None):
+        if text := self._why_not_complete():
             self.refuse(text)
 
     async def skipped_wait(self, is_async: bool) -> str | None:
@@ -309,38 +346,22 @@ class Steps(Store):
         self.end = end
         return self.woken_by and self.woken_by[0]
 
-    def refuse(self, text: str, cause: Exception | None = None) -> NoReturn:
-        """Makes a dead letter of a mistake that each retry would repeat."""
-        self.refusal = Fail(text)  # "except Exception" must not compensate it
-        raise self.refusal from cause
-
     def _check_goes_on(self) -> None:
         if self.refusal or self.retried:
             self._stop("has failed, and cannot go on")
         is_nested = self.current_step is not None  # a step under way may finish
         if self.end and not (is_nested and self.end == "stopped"):
             self._unwind(self.end)
-        if self.cancelled and self.cancelled.is_set():
+        if self.is_interrupted():
             self._stop("was told to stop")
         if self.branches.is_closed and not is_nested:
             self._stop("has left its handler")
 
-    def _set_last(self, is_last: bool) -> None:
-        if is_last:
-            self.taken["is_last"] = True
-        else:
-            self.taken.pop("is_last", None)
-
     def _cancellation(self, site: Site) -> Cancelled:
         self.cleanup = self.cleanup or Cleanup()
-        self.cleanup.unaware.discard(site.caller)
-        return Cancelled(f"job {self.job_id} was cancelled")
-
-    def _end_attempt(self, error: Exception, is_nested: bool) -> NoReturn:
-        self.retried = self.retried or error
-        if is_nested:  # the outer step must not be saved, even if it catches everything
-            self.refusal = error
-        self._stop("has failed, and will be tried again")
+        self.cleanup.callers.add(site.caller)
+        self.cleanup.errors.add(error := Cancelled(f"job {self.job_id} was cancelled"))
+        return error
 
     async def _replay(self, name: str, is_async: bool, site: Site) -> tuple[str, Any]:
         """Raises the step's next failure, if that is saved."""
@@ -373,8 +394,7 @@ class Steps(Store):
             self._failures.add_saved(Failure(name, number, error := self._cancellation(site), site))
             raise error
         if max_attempts:
-            site.is_last = answer == "last_attempt"
-            self._set_last(site.is_last)
+            self.is_last = site.is_last = answer == "last_attempt"
 
     def _watched(self, name: str, limit: float, work: Work, *args: object) -> Any:
         """Nothing can stop a thread, so the worker interrupts the whole handler, as at the job's time limit."""
@@ -386,9 +406,9 @@ class Steps(Store):
         finally:
             del self.deadlines[name]
 
-    def _time_out(self, text: str, is_async: bool, *_: object) -> NoReturn:
+    def _time_out(self, text: str, can_be_caught: bool, *_: object) -> NoReturn:
         """Takes the place of a step's work in a test."""
-        if is_async:
+        if can_be_caught:
             raise asyncio.TimeoutError(text)
         self._end_attempt(TimeoutError(text), True)
 
@@ -398,14 +418,17 @@ class Steps(Store):
             await self._check_way(point, is_async, site)
         if self._failures.unsaved:
             await self._save_failures(point, is_async, site)
-        if self.test and self.test.mishaps.cancels(self.job_id, point):
+        if self.test and not self.cleanup and self.test.mishaps.cancel_at == label(point):
+            self.test.mishaps.cancelled.add(self.job_id)
             await self._run(cancel_job(self.queue, self.job_id), is_async)
 
     async def _check_way(self, point: Point, is_async: bool, site: Site) -> None:
         for _ in range(PATIENCE):  # another branch may still be on its way from its failure
+            if self.cleanup and site.is_cancellable:  # it will not run
+                return
             if all(it.site.caller == site.caller for it in self._failures.expected.copy().values()):
                 break
-            await _pause(PAUSE, is_async)
+            await pause(PAUSE, is_async)
             self._check_goes_on()
         if text := self._failures.other_way(point):
             self.refuse(text)
@@ -414,7 +437,8 @@ class Steps(Store):
         """Saves the failures that the handler has gone past, so that each later run takes the same way."""
 
         def passed() -> list[Failure]:
-            return [it for it in self._failures.unsaved if it.step != point[0]]
+            unsaved = [it for it in self._failures.unsaved if it.step != point[0]]
+            return [it for it in unsaved if not (self.cleanup and self.cleanup.has_given_up(it.site.caller))]
 
         if not (passed() and self.run):
             return
@@ -422,9 +446,9 @@ class Steps(Store):
         branch, root = current(is_async), self.branches.root
         is_beside = branch is not root if is_async else root and not asyncio._get_running_loop()
         for _ in range(PATIENCE if is_beside else 0):
-            if self.branches.is_closed or (branch and all(it.branch is branch for it in passed())):
+            if self.branches.is_closed or (branch and all(it.site.caller is branch for it in passed())):
                 break
-            await _pause(PAUSE, is_async)
+            await pause(PAUSE, is_async)
         self._check_goes_on()
         for failure in passed():
             has_got_it = failure.site.caller == site.caller and not (failure.site.is_nested or site.is_nested)
@@ -441,9 +465,9 @@ class Steps(Store):
             await self._look(failure.step, is_async, "failed", failure=failure.number)
         self._failures.unsaved = tuple(it for it in self._failures.unsaved if it is not failure)
         if failure.site.is_last:
-            self._set_last(self.has_one_attempt)
+            self.is_last = self.has_one_attempt
 
-    async def perform(self, name: str, function: Work, own: Transaction | None, is_async: bool, branch: Branch) -> Any:
+    async def perform(self, name: str, function: Work, own: Transaction | None, is_async: bool) -> Any:
         """Does the step's work, and returns what is saved."""
         if (outer := _IN_STEP.get()) and outer[0] is self and outer[2]:
             self.refuse(f"step {name!r} is in the transaction of step {outer[1]!r}, which could undo it: move it out")
@@ -461,11 +485,11 @@ class Steps(Store):
             if not (own and await self._has_committed(own, name, error, is_async)):
                 is_final = isinstance(error, Fail) or self.refusal
                 if site.is_last is not None and isinstance(error, Exception) and not is_final:
-                    self._set_last(site.is_last)  # another step may have changed it
+                    self.is_last = site.is_last  # another step may have changed it
                     if not site.is_last or isinstance(error, Postpone):
                         self._end_attempt(error, site.is_nested)
                 number = self._failures.next_number(name)
-                self._failures.add_unsaved(Failure(name, number, error, site, branch, time.monotonic() - start))
+                self._failures.add_unsaved(Failure(name, number, error, site, time.monotonic() - start))
                 raise
         finally:
             _IN_STEP.reset(token)
@@ -496,7 +520,7 @@ class Steps(Store):
             raise TypeError(f"the function of step {name!r} is asynchronous: await job.step_async")
         if self.refusal:
             raise self.refusal
-        if self.cancelled and self.cancelled.is_set():  # it may have returned early
+        if self.is_interrupted():  # it may have returned early
             self._stop("was told to stop")
         if near:
             await self._check_writes(near, f"step {name!r} has left its writes uncommitted", is_async)
@@ -545,12 +569,12 @@ class Steps(Store):
 
     async def _has_committed(self, own: Transaction, name: str, error: BaseException, is_async: bool) -> bool:
         """An error at the commit may be that of a lost answer, a hook or a cancellation, which undo nothing."""
-        if not own.saved or own.has_joined or (self.cancelled and self.cancelled.is_set()):
+        if not own.saved or own.has_joined or self.is_interrupted():
             return False
         for _ in range(PATIENCE):
             if not await self._run(json_call(_IS_OPEN, str(own.saved[1])), is_async):
                 break
-            await _pause(0.1, is_async)
+            await pause(0.1, is_async)
         else:
             raise OutcomeUnknown(f"the commit of step {name!r} has failed, but its transaction is open") from error
         if (await self._look(name, is_async, "saved", "absent"))[0] == "absent":
@@ -579,9 +603,11 @@ class Steps(Store):
         outcome, stored = await self._recall_wait(point, is_async, site, ends, options)
         if outcome not in ends:
             await self._go_on(point, is_async, site)
-            if self.test and outcome == "absent" and self.test.mishaps.times_out(self.job_id, point, True):
-                timeout = 0
-            outcome, stored = await self._await(name, timeout, is_async, ends, options)
+            if due := self.test if self.test and self.test.mishaps.time_out == label(point) else None:
+                due.mishaps.timed_out.add(self.job_id)
+            outcome, stored = await self._await(name, 0 if due else timeout, is_async, ends, options)
+            if due and outcome != "timed_out":
+                due.mishaps.timed_out.discard(self.job_id)
         if outcome == "cancelled":
             raise self._cancellation(site)
         return outcome, stored
@@ -652,18 +678,20 @@ def _options_of(site: Site) -> dict[str, Any]:
     return options if site.is_last is None else options | {"reset_attempts": True}
 
 
-async def _pause(seconds: float, is_async: bool) -> None:
-    await asyncio.sleep(seconds) if is_async else time.sleep(seconds)
-
-
 async def supervise(handler: Awaitable[T], of_jobs: Sequence[Steps]) -> T:
     """Awaits an async handler, and then the steps that it has left under way, which could not be saved later."""
     for steps in of_jobs:
         steps.branches.root = current(True)
+    is_done = True
     try:
         return await handler
+    except BaseException as error:
+        is_done = bool(cancellations(error))
+        raise
     finally:
         for steps in of_jobs:
+            if is_done and steps.cleanup:
+                await steps.branches.let_finish(steps.is_interrupted, True)
             steps.branches.is_closed = True
-        while any(it.branches.calls and not (it.cancelled and it.cancelled.is_set()) for it in of_jobs):
+        while any(it.branches.calls and not it.is_interrupted() for it in of_jobs):
             await asyncio.sleep(PAUSE)

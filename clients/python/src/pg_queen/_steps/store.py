@@ -17,6 +17,7 @@ from .._encoding import Duration, interval, to_json
 from .._json import from_json
 from .._own_commits import Fragment, OwnCommits
 from .._threads import LazyEvent
+from .._verdicts import Fail
 from ..errors import Error, Lost, sqlstate
 from .branches import PAUSE
 
@@ -69,6 +70,10 @@ class Store:
     is_in_batch: bool = False
     end: End | None = None
     """Decides the outcome, even if the handler catches Suspended."""
+    refusal: Exception | None = None
+    """Decides the outcome, even if the handler catches it."""
+    retried: Exception | None = None
+    """The error of a step that has attempts left. It ends this one, and the handler does not see it."""
     woken_by: Key | None = None
     """The wait that has woken the job, until the handler comes back to it."""
     last: tuple[str, int] | None = None
@@ -77,6 +82,9 @@ class Store:
     """The answers of had_passed."""
     _loaded: dict[Key, dict[str, Any]] | None = None
     _is_loading: bool = False
+
+    def is_interrupted(self) -> bool:
+        return bool(self.cancelled and self.cancelled.is_set())
 
     def _step(self, name: str, is_checked: bool = True) -> Fragment:
         """The first three arguments of a call."""
@@ -152,6 +160,17 @@ class Store:
             if sqlstate(error) != "QN001":
                 raise
         self._unwind("lost")
+
+    def refuse(self, text: str, cause: Exception | None = None) -> NoReturn:
+        """Makes a dead letter of a mistake that each retry would repeat."""
+        self.refusal = Fail(text)  # "except Exception" must not compensate it
+        raise self.refusal from cause
+
+    def _end_attempt(self, error: Exception, is_nested: bool) -> NoReturn:
+        self.retried = self.retried or error
+        if is_nested:  # the outer step must not be saved, even if it catches everything
+            self.refusal = error
+        self._stop("has failed, and will be tried again")
 
     def _unwind(self, end: End) -> NoReturn:
         self.end = "waiting" if self.end == "waiting" else end

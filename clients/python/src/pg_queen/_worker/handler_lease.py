@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import repeat
 from time import monotonic
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 from .._app import Handler
 from .._own_commits import OwnCommits
@@ -89,7 +89,7 @@ class HandlerLease(Lease):
             self.commits, "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None,
         )
         new.test, new.is_stopping, new.watch_by = self.test, self.is_stopping, self.watch_by
-        new.taken, new.has_one_attempt = cast("dict[str, Any]", taken), "is_last" in taken and taken["attempt"] == 1
+        new.is_last, new.has_one_attempt = "is_last" in taken, "is_last" in taken and taken["attempt"] == 1
         new.branches.thread = self.thread
         steps: Steps = vars(self).setdefault("steps", new)  # two threads of a handler may come here at once
         return steps

@@ -16,7 +16,7 @@ import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import lru_cache
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, TypeAlias, TypeVar
 
 from .. import _calls, _tracing
 from .._app import Handler
@@ -27,8 +27,9 @@ from .._json import from_json
 from .._progress import PROGRESS_HEADER
 from .._running import own_jobs
 from .._steps import Steps, Suspended, supervise
+from .._steps.cancellation import cancellations
 from .._verdicts import Cancelled, Fail, Postpone, Retry
-from ..errors import DecodeError, EncodeError, Error, Lost, describe, storable, warn
+from ..errors import DecodeError, EncodeError, Error, Lost, describe, handler_stack, storable, warn
 from .handler_lease import HandlerLease
 from .leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING, Outcome
 from .logbook import log, take_reported_mark
@@ -122,7 +123,7 @@ def _job(lease: HandlerLease, is_stopping: Callable[[], bool]) -> Job[Any]:
     job: Job[Any] = Job(
         handler.queue, message, headers, taken["attempt"], lease.node, taken["id"],
         taken.get("idempotency_key") or taken["id"], taken["lease"], lease.cancelled, handler.codec, lease.commits,
-        taken["priority"], cast("dict[str, Any]", taken), lease.open_steps, None if lease.test else lease.set_progress,
+        taken["priority"], "is_last" in taken, lease.open_steps, None if lease.test else lease.set_progress,
     )
     if "has_steps" in taken:  # it may skip the wait that has woken it
         lease.open_steps()
@@ -208,7 +209,7 @@ def _check_result(handler: Handler, result: object) -> None:
 
 
 def _stack(error: BaseException | None) -> str:
-    return "".join(traceback.format_tb(error.__traceback__, -50)) if error else ""
+    return handler_stack(traceback.extract_tb(error.__traceback__)) if error else ""
 
 
 def _failure(error: BaseException) -> Outcome:
@@ -281,23 +282,31 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
     if task.handler.batch_size is not None:
         results, error = _results_of_batch(result, error, len(jobs))
     failure = None if error is None else _failure(error)
+    escaped = None if error is None else set(cancellations(error))
+    cancelled = escaped and [it for it in leases if it.steps and it.steps.cleanup and it.steps.cleanup.errors & escaped]
     for index, lease in enumerate(leases):
         value = results[index]
         if jobs[index]._was_sent and not lease.commits.is_touched:
             _warn_of_own_duplicate(task.handler.queue)
         steps, raised = lease.steps, error or (value if isinstance(value, BaseException) else None)
+        if cancelled and lease not in cancelled:
+            raised = Postpone(0, "another job of its batch was cancelled")
+        verdict = steps.verdict(raised) if steps else raised
         if steps and steps.end:
             lease.outcome = _ENDS[steps.end]
         elif lease.cancelled.is_set():
             lease.outcome = task.cut_short(lease, _stack(error))
-        elif (verdict := steps.verdict(raised) if steps else raised) is None:
+        elif verdict is None:
             if steps and steps.has_steps and not (steps.is_in_batch or steps.cleanup):
                 await _warn_of_skipped_wait(lease, steps, resolve is awaited)
             lease.outcome = COMPLETED if steps and steps.cleanup else _success(lease, value)
-        elif failure and verdict is error:
-            lease.outcome, failure = failure, failure._replace(is_reported=True)  # one exception is one event
         else:
-            lease.outcome = _failure(verdict)
+            outcome = failure if failure and verdict is error else _failure(verdict)
+            if outcome is failure:
+                failure = outcome._replace(is_reported=True)  # one exception is one event
+            if steps and outcome.kind != "fail" and not await steps.allows_retry(verdict, resolve is awaited):
+                outcome = outcome._replace(kind="fail", delay=None)
+            lease.outcome = outcome
 
 
 def _results_of_batch(result: object, error: BaseException | None, jobs: int) -> tuple[list[Any], BaseException | None]:

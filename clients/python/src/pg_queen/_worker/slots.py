@@ -196,7 +196,8 @@ class Slots:
     def log_failure(self, lease: HandlerLease, outcome: Outcome) -> None:
         """Error trackers make an event of each record with the level ERROR, and group them by its exception."""
         attempt, error, text = lease.taken["attempt"], outcome.exception, outcome.text or ""
-        is_final = outcome.kind == "fail" or ("is_last" in lease.taken and not lease.done)
+        is_last = lease.steps.is_last if lease.steps else "is_last" in lease.taken
+        is_final = outcome.kind == "fail" or (is_last and not lease.done)
         is_routine = isinstance(error, Lost) or (not is_final and (isinstance(error, Retry) or outcome is RUN_OUT))
         when = "for good" if outcome.kind == "fail" else f"in attempt {attempt}"
         if is_routine or outcome.is_reported:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from time import monotonic
 
 from .._app import Handler
-from ..errors import storable
+from ..errors import handler_stack, storable
 from .handler_lease import HandlerLease
 from .leases import INTERRUPTED, RUN_OUT, UNSTARTED, Outcome
 
@@ -55,7 +55,7 @@ class Task:
     def stack(self) -> str:
         """Shows where a plain handler is stuck."""
         frame = sys._current_frames().get(self.thread)
-        return "".join(traceback.format_stack(frame, 50)) if frame else ""
+        return handler_stack(traceback.extract_stack(frame)) if frame else ""
 
     def interrupt(self, leases: list[HandlerLease]) -> None:
         """A batch goes on for as long as one of its jobs does."""
@@ -76,7 +76,8 @@ class Task:
             lease.singly_until = lease.size
             return UNSTARTED
         reason = self.overrun or f"the handler took longer than {self.time_limit:g} s"
-        return Outcome("retry", storable(f"TimeoutError: {reason}\n{stack}".rstrip()))
+        is_last = lease.steps and lease.steps.is_last  # the server may have dropped a step's limit for another's
+        return Outcome("fail" if is_last else "retry", storable(f"TimeoutError: {reason}\n{stack}".rstrip()))
 
 
 def batches_of(leases: list[HandlerLease]) -> list[Task]:

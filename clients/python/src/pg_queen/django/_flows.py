@@ -19,7 +19,7 @@ from pg_queen._drivers import execute
 from pg_queen._encoding import Duration
 from pg_queen._flows import Signalling, await_end, no_such_job
 from pg_queen._steps import Framework, Steps, Work
-from pg_queen._steps.branches import cancel_later, current
+from pg_queen._steps.branches import cancel_later
 from pg_queen._threads import run_now
 from pg_queen._using import Transaction, called
 from pg_queen.errors import TransactionWarning, warn
@@ -204,7 +204,6 @@ class TaskSteps(Framework):
     async def perform(
         self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool, is_async: bool
     ) -> Any:
-        branch = current(is_async)
         wants_own = is_atomic and not own
 
         def perform_here(function: Work) -> Any:
@@ -219,11 +218,11 @@ class TaskSteps(Framework):
             chosen = own or (Transaction(connection) if wants_own or _is_in_atomic(connection) else None)
             if chosen and not own:
                 function = functools.partial(_watched, function, connection.alias)
-            return run_now(steps.perform(name, function, chosen, False, branch))
+            return run_now(steps.perform(name, function, chosen, False))
 
         if not is_async:
             return perform_here(work)
-        return await (_in_thread(perform_here, work) if wants_own else steps.perform(name, work, own, True, branch))
+        return await (_in_thread(perform_here, work) if wants_own else steps.perform(name, work, own, True))
 
     def check_children(self, jobs: list[object]) -> None:
         if not all(isinstance(job, pg_queen.NewJob) for job in jobs):
