@@ -585,9 +585,12 @@ step_watch_note_saved(const JobRef &job, const char *step)
 void
 step_watch_note_look(RunningJob *running, bool is_absent)
 {
-	if (current_watch == nullptr || GetCurrentTransactionNestLevel() <= current_watch->nest_level)
+	const bool is_in_block = current_watch != nullptr && GetCurrentTransactionNestLevel() > current_watch->nest_level;
+
+	if (is_in_block || is_absent)
+		step_watch_go_on(running);
+	if (!is_in_block)
 		return;
-	step_watch_go_on(running);
 	step_watch_replay(running->job, running->step);
 	if (is_absent)
 		step_watch_note_saved(running->job, running->step);
