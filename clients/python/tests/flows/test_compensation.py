@@ -494,6 +494,33 @@ def test_the_time_limit_of_an_async_step_is_its_failure(q, jobs, drain, order):
     assert order.outcome == ("completed", ['step "a" took longer than 0.01 s', ""] * 2)
 
 
+def test_the_timeout_of_an_async_step_shows_only_the_handlers_frames(q, jobs, drain, order):
+    @jobs.work(q.name)
+    async def handler(job):
+        await job.step_async("charge", asyncio.Event().wait, time_limit=0.01)
+
+    order.place()
+    drain()
+    assert "in handler" in order.job.last_error and "/pg_queen/" not in order.job.last_error
+
+
+def test_a_skipped_step_is_no_other_way(q, jobs, drain, order):
+    @jobs.work(q.name)
+    def handler(job):
+        with suppress(KeyError):
+            job.step("reserve", lambda: fail(KeyError()))
+        for name in "charge", "ship", "mail":
+            with suppress(Cancelled), job.cancellable():
+                job.step(name, order.cancel)
+        order.step(job, "refund")
+        if job.attempt == 1:
+            raise Retry(0)
+
+    order.place()
+    drain()
+    assert order.outcome == ("cancelled", ["refund"])
+
+
 @pytest.mark.parametrize("value", [0, -1, True, "3", float("nan")])
 @pytest.mark.parametrize("option", ["max_attempts", "time_limit"])
 def test_a_bad_limit_is_refused_at_the_call(option, value):
