@@ -60,7 +60,7 @@ module Queen
         code = parts["code"]
         kind = Net::HTTPResponse::CODE_TO_OBJ[code] || Net::HTTPResponse::CODE_CLASS_TO_OBJ[code[0]]
         (kind || Net::HTTPUnknownResponse).new("1.1", code, nil).tap do |response|
-          parts.slice(*PARTS).merge("read" => true).each { |name, part| response.instance_variable_set("@#{name}", part) }
+          { **parts.slice(*PARTS), read: true }.each { |name, part| response.instance_variable_set("@#{name}", part) }
         end
       end
     end
