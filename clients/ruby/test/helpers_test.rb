@@ -148,7 +148,7 @@ class QueenHelpersTest < ActiveSupport::TestCase
     id = ScriptJob.perform_later.provider_job_id
     Queen.signal_job("default", id, :go)
     perform_queen_jobs(time_out: "go#2")
-    [{ cancel_at: :charge }, { time_out: :charge }, { cancel_at: "go#2" }].each do |options|
+    [{ cancel_at: :charge }, { time_out: :charge }, { cancel_at: "go#2" }, { time_out: :go }].each do |options|
       assert_raises(Queen::Error) { perform_queen_jobs(**options) }
     end
     perform_queen_jobs(cancel_at: "go#3")

@@ -9,14 +9,13 @@ module Queen
     def initialize(cancel_at, time_out)
       @cancel_at, @time_out = [cancel_at, time_out].map { _1 && Codec.name(_1) }
       @missed = { cancel_at: @cancel_at, time_out: @time_out }.compact
-      @timed_out = Set.new
     end
 
     def any? = [@cancel_at, @time_out].any?
 
     # A job is about to begin a step, or a wait that has not ended. As in a worker, a heartbeat tells if it must stop.
     def before(name, round, delivery)
-      return unless [name, "#{name}##{round}"].include?(@cancel_at)
+      return unless @cancel_at == (round > 1 ? "#{name}##{round}" : name)
 
       cancel(delivery.queue, delivery.message_id)
       answer = Worker::Protocol.new(Database).report([delivery.lease.report]).dig("answers", 0)
@@ -33,11 +32,11 @@ module Queen
       raise TimeLimitExceeded, "step #{name.inspect} ran into the job's time limit"
     end
 
-    # For a job that waits. It times out only once, or a loop of reminders would never end.
+    # For a job that waits. The server names a later round as "approval#2".
     def strike(queue, id)
-      names = Database.query(WAITS, queue, id).flat_map { [_1["step"], _1["step"].sub(/#\d+\z/, "")] }
+      names = Database.query(WAITS, queue, id).pluck("step")
       return cancel(queue, id) if names.include?(@cancel_at)
-      return unless names.include?(@time_out) && @timed_out.add?(id)
+      return unless names.include?(@time_out)
 
       @missed.delete(:time_out)
       Database.query("SELECT queen.run_job($1, $2::uuid)", queue, id)
