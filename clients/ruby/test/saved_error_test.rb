@@ -62,6 +62,11 @@ class SavedErrorTest < QueenTest
     assert_equal [[429, "7"]] * 2, both_runs(read) { raise Refused, response }
   end
 
+  test "the headers of such a response and of its request lose their credentials" do
+    response = { status: 402, headers: { "set-cookie" => "hush" }, request: { headers: { "Authorization" => "hush" } } }
+    assert_equal [402] * 2, both_runs(->(e) { e.response[:status] }) { raise Refused, response }
+  end
+
   test "plain values are kept whatever their name, and so are sets" do
     read = ->(e) { [e.authorization_id, e.response] }
     assert_equal [["auth_1", { secret_token: 1 }]] * 2, both_runs(read) { raise Refused, { secret_token: 1 } }

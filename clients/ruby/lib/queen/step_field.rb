@@ -18,6 +18,7 @@ module Queen
         return { set: pack(value.to_a) } if value.is_a?(Set)
         return { diagnostics: pack(DIAGNOSTICS.index_with { value.error_field(_1) }) } if value.is_a?(PG::Result)
 
+        value = without_credentials(value) if name == :@response && value.is_a?(Hash)
         packed = pack(value)
         packed.nil? && %i[@response @io].include?(name) ? response(value) : { value: packed }
       end
@@ -39,6 +40,14 @@ module Queen
         StepResult.json(StepResult.pack(value) { nil }).then { _1 if Codec.generate(_1).bytesize <= longest }
       rescue StandardError, SystemStackError
         nil
+      end
+
+      # Faraday's response is a hash, which also has the request.
+      def without_credentials(response)
+        cleaned = response.slice(:headers, :request).select { |_, part| part.is_a?(Hash) }.to_h do |name, part|
+          [name, name == :request ? without_credentials(part) : part.reject { |key, _| SECRET.match?(key.to_s) }]
+        end
+        response.merge(cleaned)
       end
 
       # A hash, as of Faraday, comes here if it is too large or has binary text.
