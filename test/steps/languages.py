@@ -18,6 +18,7 @@ LACKS = {
     "a worker": {"sql": "the server calls the function, so there is no SIGTERM, and no round trip"},
     "waits side by side": dict.fromkeys(SEQUENTIAL, "a handler is in one place at a time"),
     "steps side by side": dict.fromkeys((*SEQUENTIAL, "sql"), "a handler is in one place at a time"),
+    "waits within a run": {"node": "a wait begins once the handler has unwound, so a cancelled one takes another run"},
     "a signal's default value": {"sql": "the outcome tells a signal from a timeout"},
     "ids of any form": {"activejob": "it refuses any other than a job's as a wrong argument", "sql": "an id is a uuid"},
 }
@@ -25,7 +26,9 @@ LACKS = {
 # Each has a queue of its name, in every language that can have it.
 HANDLERS = """commit_in_step step_in_transaction wait_in_step caught_wait polling guard_clause result_types compensation
     three_tries alerting checkout pages branches siblings reminder two_items approval split part long_replay credit
-    credit_in_step settle settle_late webhook forget count_steps place_order place_flow""".split()
+    credit_in_step settle settle_late webhook forget count_steps place_order place_flow
+    no_cleanup cleanup hasty single_charge generated""".split()
+PIECES = "pieces"   # the queue of the generated handlers' children, which the scenario ends
 
 
 class Language(subjects.Subject):
@@ -54,9 +57,10 @@ class Python(Language):
 
 class Django(Language):
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return ([conda_python(), "-B", "-m", "django", "queen_worker", *settings.options()],
+        return ([conda_python(), "-B", "-m", "django", "queen_worker", *settings.options(),
+                 *(f"--queue={queue}" for queue in HANDLERS)],
                 {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}", "DJANGO_SETTINGS_MODULE": "django_shop.settings",
-                 "QUEUES": ",".join(HANDLERS)})
+                 "QUEUES": ",".join([*HANDLERS, PIECES])})
 
     def message(self, handler: str, argument: object) -> object:
         return {"task": f"django_shop.tasks.{handler}", "args": [argument]}
