@@ -149,6 +149,9 @@ class Day:
                 self.approve(order)
                 if order.cancellation == "just after the approval":
                     self.cancel(order)
+            case ("refused", 0):
+                order.answers += self.sql("SELECT queen.signal_job(%s, %s, 'approval', 'false')",
+                                          self.app.queue, job)[0]
             case ("between", 0):
                 self.hold_reminder(order, True)
                 self.time_out(order, job)

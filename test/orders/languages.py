@@ -140,7 +140,7 @@ class SqlHandler(Application):
     def install(self, port: int, payments: str) -> None:
         super().install(port, payments)
         self.port = port
-        self.run("declare_handler")
+        self.run("had_passed")
 
     def code_of(self, block: Block) -> str:
         naming = f"\nBEGIN\n    PERFORM set_config('application_name', '{self.release}', true);\n"
@@ -164,7 +164,7 @@ class SqlHandler(Application):
 
     def deploy(self) -> list[Process]:
         self.release = "new"
-        self.run("declare_handler")
+        self.run("had_passed")
         return []
 
     def send(self, verb: str, order: int) -> str:

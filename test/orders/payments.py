@@ -6,7 +6,7 @@ from plans import Order
 
 
 class Request(BaseHTTPRequestHandler):
-    """POST /charge/ORDER/KEY takes the money once for each key. POST /refund/ORDER/KEY returns what that key took."""
+    """POST /charge/ORDER/KEY takes the money once for each key. POST /refund/ORDER/KEY returns it, or voids the key."""
 
     server: "Payments"
 
@@ -30,7 +30,7 @@ class Payments(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Request)
         self.address = f"http://127.0.0.1:{self.server_port}"
         self.troubles = {(order.id, step): iter(order.troubles[step]) for order in orders for step in order.troubles}
-        self.books: dict[int, dict[str, str]] = {order.id: {} for order in orders}  # "taken" or "returned", by key
+        self.books: dict[int, dict[str, str]] = {order.id: {} for order in orders}  # the state of each key
         self.lock = threading.Lock()
         threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
 
@@ -41,7 +41,7 @@ class Payments(ThreadingHTTPServer):
             if outcome in ("ok", "late error"):
                 if step == "charge":
                     book.setdefault(key, "taken")
-                elif key in book:
+                elif book.setdefault(key, "void") == "taken":
                     book[key] = "returned"
             return {"ok": 200, "declined": 402}.get(outcome, 503)
 

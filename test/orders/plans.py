@@ -4,8 +4,8 @@ import itertools
 import random
 
 # When the approval is sent. "between" and "racing" follow the first timeout at once, but only the former is sure to
-# come before the second wait. "late" follows the second timeout.
-MOMENTS = ("early", "first", "between", "racing", "second", "late", "never")
+# come before the second wait. "late" follows the second timeout. "refused" sends false at the first wait.
+MOMENTS = ("early", "first", "between", "racing", "second", "late", "never", "refused")
 STEPS = ("charge", "invoice", "fraud", "remind", "ship", "refund")
 
 # When an order is cancelled, and the moments of approval that lead it there. The two that are "just after" race with

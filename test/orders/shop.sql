@@ -2,6 +2,7 @@
 
 CREATE TABLE orders (
 	id int PRIMARY KEY,
+	job_id uuid,
 	holds_reminder boolean NOT NULL DEFAULT false	-- its reminder fails meanwhile
 );
 INSERT INTO orders VALUES (17), (18), (19);
@@ -29,7 +30,7 @@ END $$;
 
 CREATE FUNCTION events(id int) RETURNS text[]
 	RETURN array(SELECT step FROM order_events e WHERE order_id = events.id ORDER BY e.id);
-CREATE FUNCTION shipped(id int) RETURNS boolean RETURN events(id) = '{charge,fraud,ship}';
+CREATE FUNCTION shipped(id int) RETURNS boolean RETURN array_remove(events(id), 'fraud') = '{charge,ship}';
 CREATE FUNCTION refunded(id int) RETURNS boolean RETURN events(id) = '{charge,fraud,refund}';
 
 -- The shop of the SQL handler. Two constraints stand in for the payment service's 402 and 503.

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from plans import STEPS, Order
 
 ANSWERS = {"early": {"signalled"}, "first": {"signalled"}, "between": {"kept"}, "racing": {"kept", "signalled"},
-           "second": {"signalled"}, "late": {"kept", "finished"}}
+           "second": {"signalled"}, "late": {"kept", "finished"}, "refused": {"signalled"}}
 
 
 class Call(NamedTuple):
@@ -75,16 +75,16 @@ def money_fits(record: Record) -> bool:
     if record.money is None:
         return True
     if "invoice" in record.events:
-        return not record.money
+        return record.money in ([], ["void"])
     if "charge" in record.events:
         return record.money == ["taken" if "ship" in record.events else "returned"]
-    return record.money in ([], ["returned"])
+    return record.money in ([], ["void"], ["returned"])
 
 
 def does_as_told(record: Record) -> bool:
     order, events = record.order, record.events
     first, *duplicates = order.answers or [None]
-    is_approved = order.moment not in ("late", "never")
+    is_approved = order.moment not in ("late", "never", "refused")
     if "signalled" in duplicates or "ship" in events and not is_approved:
         return False
     if record.is_cancelled:

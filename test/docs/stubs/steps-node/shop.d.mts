@@ -7,4 +7,4 @@ export function invoice(db: ClientBase, order: number): Promise<void>;
 export function checkFraud(db: ClientBase, order: number): Promise<void>;
 export function remind(db: ClientBase, order: number): Promise<void>;
 export function ship(db: ClientBase, order: number): Promise<void>;
-export function refund(db: ClientBase, order: number, key: string): Promise<void>;
+export function refund(db: ClientBase, order: number, key: string, signal: AbortSignal): Promise<void>;

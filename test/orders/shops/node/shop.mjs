@@ -13,10 +13,10 @@ async function act(client, order, step, key, status) {
   if (outcome === 'error') throw new Error('a passing error');
 }
 
-async function pay(client, order, step, key) {
+async function pay(client, order, step, key, signal) {
   let status = 200;
   try {
-    if (process.env.PAYMENTS) await axios.post(`${process.env.PAYMENTS}/${step}/${order}/${key}`);
+    if (process.env.PAYMENTS) await axios.post(`${process.env.PAYMENTS}/${step}/${order}/${key}`, null, { signal });
   } catch (error) {
     status = error.response.status;
     throw error;
@@ -30,4 +30,4 @@ export const invoice = (client, order) => act(client, order, 'invoice');
 export const checkFraud = (client, order) => act(client, order, 'fraud');
 export const remind = (client, order) => act(client, order, 'remind');
 export const ship = (client, order) => act(client, order, 'ship');
-export const refund = (client, order, key) => pay(client, order, 'refund', key);
+export const refund = (client, order, key, signal) => pay(client, order, 'refund', key, signal);
