@@ -46,11 +46,8 @@ export class StepTimeout extends Interruption {
 /** @internal Code that cannot be made safe is refused once, as a dead letter. */
 export class Misplaced extends TypeError {}
 
-/** @internal */
-export class SavedFailure extends Error {}
-
-/** @internal The handler has left out a step that it owes: after a failure, or in its cleanup. */
-export class Diverged extends Error {}
+/** @internal Each retry would end in the same way, so the job becomes a dead letter. */
+export class DeadEnd extends Error {}
 
 export function notInstalled(database?: string, extension = 'queen'): string {
   const where = database === undefined ? 'this database' : `database "${database}"`;

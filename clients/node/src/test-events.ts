@@ -1,6 +1,7 @@
 /** The options `cancelAt` and `timeOut` of `runJobs`. A later round of a wait has a label such as "approval#2". */
 import { AssertionError } from 'node:assert';
 import type { AdminCalls } from './sql/admin';
+import type { ProducerCalls } from './sql/producer';
 
 /** A loop of shorter waits beside the named one would never let that become due. */
 const MAX_TIMEOUTS = 100;
@@ -11,14 +12,15 @@ export class TestEvents {
   private readonly timeouts = new Map<string, number>();
 
   constructor(
-    private readonly admin: AdminCalls, private readonly cancelAt?: string, private readonly timeOut?: string,
+    private readonly admin: AdminCalls, private readonly producer: ProducerCalls,
+    private readonly cancelAt?: string, private readonly timeOut?: string,
   ) {}
 
   /** The job is at a step or wait that is not written. Returns whether that has cancelled it. */
   async cancels(queue: string, id: string, label: string): Promise<boolean> {
     if (label !== this.cancelAt || this.cancelled.has(id)) return false;
     this.cancelled.add(id);
-    await this.admin.cancelJob(queue, id);
+    await this.producer.cancelJob(queue, id, false);
     return true;
   }
 
@@ -40,6 +42,6 @@ export class TestEvents {
 
   check(): void {
     const name = (this.cancelled.size ? undefined : this.cancelAt) ?? (this.timeouts.size ? undefined : this.timeOut);
-    if (name !== undefined) throw new AssertionError({ message: `no job came to an unfinished step or wait "${name}"` });
+    if (name !== undefined) throw new AssertionError({ message: `no job came to a new step or open wait "${name}"` });
   }
 }

@@ -16,6 +16,7 @@ import { Retry } from './signals';
 import { AdminCalls } from './sql/admin';
 import { executorOf, type Execute } from './sql/database';
 import { isDatabase, type Database } from './sql/drivers';
+import { ProducerCalls } from './sql/producer';
 import { sql } from './sql/statement';
 import type { Open } from './sql/transactions';
 import { TestEvents } from './test-events';
@@ -129,22 +130,17 @@ export interface RunJobsOptions {
   timeOut?: string;
 }
 
-/** `group`, `partition` and `offset` are those of a log's message. */
 export interface JobReport {
   queue: string;
   id: string;
   type?: string;
+  /** Only a log's message has one. */
   group?: string;
-  partition?: string;
-  offset?: number;
   message: unknown;
   outcome: 'completed' | 'failed' | 'dead' | 'postponed' | 'waiting' | 'cancelled';
   result?: unknown;
   error?: string;
 }
-
-/** The last report of a lease is the one that its verdict is about. */
-type Reports = Map<Lease, JobReport[]>;
 
 /**
  * Runs the worker's handlers and middleware on the jobs and events that are ready, and on those that the handlers add
@@ -159,7 +155,7 @@ export async function runJobs<Queues>(
   const execute = executorOf(transaction);
   const calls = new WorkerCalls(execute, { worker: null });
   const admin = new AdminCalls(execute);
-  const events = new TestEvents(admin, cancelAt, timeOut);
+  const events = new TestEvents(admin, new ProducerCalls(execute), cancelAt, timeOut);
   const { middleware, log, failures, sources: own } = worker.settingsFor({ queues });
   const node = nodeWithin(transaction);
   const test = { transaction, open: oneByOne((work) => node.transaction(work)), events };
@@ -173,7 +169,7 @@ export async function runJobs<Queues>(
   }
 
   const context = { middleware, log, isStopping: false, scope: new AsyncResource('QueenWorker') };
-  const reports: Reports = new Map();
+  const reports = new Map<Lease, JobReport[]>();
   // What will run again stays delivered until the end, or without a delay it would run forever.
   const unfinished: Lease[] = [];
   let thrown: { error: unknown } | undefined;
@@ -255,10 +251,11 @@ function hasThrownError({ thrown, verdict: { outcome } }: Lease): boolean {
 }
 
 /** Reports the outcomes, and corrects the reports where the server decides otherwise than the handler. */
-async function record(calls: WorkerCalls, leases: Lease[], reports: Reports): Promise<void> {
+async function record(calls: WorkerCalls, leases: Lease[], reports: Map<Lease, JobReport[]>): Promise<void> {
   if (leases.length === 0) return;
   const { answers } = await calls.report(leases.map((lease) => lease.outcome()));
   answers.forEach(({ status, error }, i) => {
+    // The verdict is about the lease's last message.
     const report = reports.get(leases[i] as Lease)?.at(-1);
     if (!report) return;
     if (status === 'dead' || status === 'cancelled') report.outcome = status;
@@ -300,9 +297,9 @@ async function reportsOf(lease: Lease, messages: unknown[], cancelled: Set<strin
   const { source: { queue, group, codec }, verdict: { outcome, result, error } } = lease;
   const ending = { outcome: OUTCOMES[outcome], ...(error !== undefined && outcome !== 'postpone' && { error }) };
   if (lease instanceof PartitionLease) {
-    const { done, taken: { ids, partition, offset } } = lease;
+    const { done, taken: { ids } } = lease;
     return Promise.all(ids.slice(0, outcome === 'requeue' ? done : done + 1).map(async (id, i) => ({
-      queue, id, group, partition, offset: offset + i, message: await peek(codec, messages[i]),
+      queue, id, group, message: await peek(codec, messages[i]),
       ...i < done ? { outcome: 'completed' as const } : ending,
     })));
   }

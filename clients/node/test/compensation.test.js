@@ -134,6 +134,13 @@ test('each later step in a block is cancelled too, in every branch, and nothing 
     assert.equal((await run({ scheduled: true })).outcome, 'cancelled');
   }));
 
+test('a step that a cancellation skips is no other way after a failure', () => simulate(async (job) => {
+  await job.cancellable(() => job.step('reserve', fail)).catch(ignore);
+  for (const name of ['pack', 'ship']) await inBlock(job, name).catch(ignore);
+  await job.step('refund', ignore);
+  await job.sleep('nap', 0);
+}, async ({ run }) => assert.equal((await run({ cancelAt: 'pack' })).outcome, 'cancelled')));
+
 test('a refund that its block has skipped makes a dead letter', () => cancelled(
   (job) => job.cancellable(() => job.step('ship', assert.fail).catch(() => job.step('refund', assert.fail))),
   async ({ run }) => {
@@ -307,6 +314,13 @@ test("a step's time limit fires its own signal, and is its own failure", () => {
   }, async ({ run }) => {
     assert.deepEqual([(await run()).outcome, seen], ['completed', range(2).map(() => [true, 'charge', false])]);
   });
+});
+
+test("the job's interruption reaches a step that has its own limit", async (t) => {
+  const [ended, limits] = [gate(), { timeLimit: '1 hour' }];
+  const { ends } = await start(t, (job) => job.step('charge', () => aborted(job.signal).then(ended.open), limits),
+    { timeout: 50, queueOptions: { max_delivery_attempts: 1 } });
+  await Promise.all([ends('dead'), ended]);
 });
 
 test('a step that ignores its time limit fails the attempt, and is not compensated', () => simulate(

@@ -133,21 +133,29 @@ test('runJobs completes nothing whose own transaction has rolled back', () => wi
   await assertEnqueued(tx, jobs, 'undone');
 }));
 
-test('timeOut ends the named round of a wait, or each try of a step', () => simulate(async (job) => job.message === 1 && [
+const charge = (job) => job.step('charge', assert.fail, { timeLimit: '1 hour' });
+
+test('timeOut ends one round of a wait, or each try of a step', () => simulate(async (job) => job.message === 1 && [
   (await job.children('parts', [{ message: 2 }]))[0].state,
   await job.waitForSignal('approval', { timeout: '1 day' }),
   await job.waitForSignal('approval', { timeout: '1 day' }),
   await job.waitForSignal('go'),
-  await job.step('charge', assert.fail).catch(() => job.step('charge', assert.fail)).catch(({ name }) => name),
+  await charge(job).catch(() => charge(job)).catch(({ name }) => name),
 ], async ({ run, signal }) => {
   for (const timeOut of ['parts', 'approval', 'approval#2']) assert.equal((await run({ timeOut })).outcome, 'waiting');
   for (const options of [{ cancelAt: 'typo' }, { cancelAt: 'parts' }, { timeOut: 'approval' }]) {
     await signal('nudge');
-    await assert.rejects(run(options), /no job came to an unfinished step or wait "/);
+    await assert.rejects(run(options), /no job came to a new step or open wait "/);
   }
   await signal('go');
   assert.deepEqual((await run({ timeOut: 'charge' })).result, ['unfinished', null, null, true, 'StepTimeout']);
 }));
+
+test('timeOut fails the attempt at a step without a limit of its own, as a worker would', () => simulate(
+  (job) => job.step('charge', assert.fail).catch(() => 'caught'), async ({ run }) => {
+    const { outcome, error } = await run({ timeOut: 'charge', throwErrors: false });
+    assert.deepEqual([outcome, error], ['failed', 'Timeout: step "charge" took longer than its time limit']);
+  }));
 
 test('cancelAt reaches a job that waits there already', () => simulate(
   (job) => job.cancellable(() => job.waitForSignal('approval')), async ({ run }) => {

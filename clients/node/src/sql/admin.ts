@@ -34,10 +34,6 @@ export class AdminCalls extends Calls {
     return waits;
   }
 
-  async cancelJob(queue: string, id: string): Promise<void> {
-    await this.rows(sql`SELECT queen.cancel_job(${queue}, ${id}::uuid)`);
-  }
-
   async runJob(queue: string, id: string): Promise<void> {
     await this.rows(sql`SELECT queen.run_job(${queue}, ${id}::uuid)`);
   }

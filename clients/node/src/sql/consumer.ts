@@ -44,8 +44,6 @@ export interface Position {
   round: number;
 }
 
-type Beginning = 'begun' | 'last_attempt' | 'saved' | 'lost' | 'cancelled';
-
 /** The answer of queen.load_steps. */
 export interface LoadedSteps {
   lost?: boolean;
@@ -99,9 +97,9 @@ export class ConsumerCalls extends Calls {
 
   async beginStep(
     receipt: Receipt, name: string, options: { cancellable?: true; max_attempts?: number; failure: number },
-  ): Promise<Beginning> {
+  ): Promise<string> {
     return await this.value(sql`SELECT queen.begin_step(${receipt.id}::uuid, ${leaseOf(receipt)}, ${name},
-      ${JSON.stringify(options)}::jsonb) AS value${this.guard}`) as Beginning;
+      ${JSON.stringify(options)}::jsonb) AS value${this.guard}`);
   }
 
   async hadPassed(receipt: Receipt, name: string, replaying?: true): Promise<boolean> {

@@ -4,7 +4,6 @@ import type { Interruption } from '../errors';
 export class Abort {
   reason?: Interruption;
   private controller?: AbortController;
-  private inner?: Set<Abort>;
 
   get signal(): AbortSignal {
     if (!this.controller) {
@@ -17,18 +16,5 @@ export class Abort {
   fire(reason: Interruption): void {
     this.reason ??= reason;
     this.controller?.abort(this.reason);
-    for (const abort of this.inner ?? []) abort.fire(this.reason);
-  }
-
-  /** Returns one that fires with this one, or earlier. */
-  addInner(): Abort {
-    const abort = new Abort();
-    abort.reason = this.reason;
-    (this.inner ??= new Set()).add(abort);
-    return abort;
-  }
-
-  removeInner(abort: Abort): void {
-    this.inner?.delete(abort);
   }
 }

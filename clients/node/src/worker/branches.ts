@@ -54,50 +54,6 @@ export class Heeded<T> extends Promise<T> {
   }
 }
 
-/** The order in which calls are answered. Finding the next takes no longer if thousands are open. */
-class Order {
-  private readonly unranked = new Set<Call>();
-  /** The calls of written steps, the lowest rank last. */
-  private readonly written: Call[] = [];
-  /** The other calls that have their answers. */
-  private readonly fresh = new Set<Call>();
-
-  add(call: Call): void {
-    this.unranked.add(call);
-  }
-
-  noteAnswer(call: Call): void {
-    if (call.rank === Infinity) this.fresh.add(call);
-  }
-
-  /** The call that no other may overtake, if there is one. It may still lack its answer. */
-  first(): Call | undefined {
-    let unranked: Call | undefined;
-    for (const call of this.unranked) {
-      if (call.rank !== -1) this.place(call);
-      else if (!unranked?.answer) unranked = call;
-    }
-    const [fresh] = this.fresh;
-    return unranked ?? this.written.at(-1) ?? fresh;
-  }
-
-  removeFirst(call: Call): void {
-    if (!this.unranked.delete(call) && !this.fresh.delete(call)) this.written.pop();
-  }
-
-  private place(call: Call): void {
-    this.unranked.delete(call);
-    if (call.rank === Infinity) return;
-    let [low, high] = [0, this.written.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.written[middle] as Call).rank > call.rank) low = middle + 1;
-      else high = middle;
-    }
-    this.written.splice(low, 0, call);
-  }
-}
-
 /**
  * Answers one call in each turn of the event loop, in the order in which the steps were written, so that a race has the
  * same winner in each replay. A wait that has not ended is held back for as long as another branch can go on.
@@ -110,7 +66,11 @@ export class Branches {
   /** The failure that was answered in this turn. */
   justAnswered?: Call;
   private readonly open = new Set<Call>();
-  private readonly order = new Order();
+  /** The open calls that lack a rank, those of written steps by their ranks, and the others that have their answers. */
+  private readonly unranked = new Set<Call>();
+  private readonly written = new Map<number, Call>();
+  private readonly fresh = new Set<Call>();
+  private lowestRank = Infinity;
   /** The waits that have not ended. */
   private readonly held = new Set<Call>();
   /** The branches that were answered beside the open calls, and have made no further call. */
@@ -127,11 +87,7 @@ export class Branches {
     return this.open.size === 0;
   }
 
-  get hasWaits(): boolean {
-    return this.held.size > 0;
-  }
-
-  holds(test: (wait: Call) => unknown): boolean {
+  hasWait(test: (wait: Call) => unknown = () => true): boolean {
     return find(this.held, test) !== undefined;
   }
 
@@ -144,12 +100,12 @@ export class Branches {
     // Any others were marked when they began.
     if (oldest && !call.isAside) call.isAside = oldest.isAside = true;
     this.open.add(call);
-    this.order.add(call);
+    this.unranked.add(call);
     this.atLarge = Math.max(this.atLarge - 1, 0);
     this.schedule();
     return work().finally(() => new Promise<void>((resolve) => {
       call.answer = resolve;
-      this.order.noteAnswer(call);
+      if (call.rank === Infinity) this.fresh.add(call);
       this.schedule();
     }));
   }
@@ -200,13 +156,27 @@ export class Branches {
     });
   }
 
+  /** The call that no other may overtake, which may still lack its answer. Thousands of open calls do not slow this. */
+  private first(): Call | undefined {
+    for (const call of this.unranked) {
+      if (call.rank !== -1) this.unranked.delete(call);
+      if (call.rank === -1 || call.rank === Infinity) continue;
+      this.written.set(call.rank, call);
+      this.lowestRank = Math.min(this.lowestRank, call.rank);
+    }
+    while (this.written.size && !this.written.has(this.lowestRank)) this.lowestRank++;
+    const [[unranked], [fresh]] = [this.unranked, this.fresh];
+    return find(this.unranked, (call) => call.answer) ?? unranked ?? this.written.get(this.lowestRank) ?? fresh
+      ?? find(this.open, (call) => !call.unwind && !this.paused.has(call));
+  }
+
   private advance(): void {
     // No step may pass a wait whose `await` was forgotten.
-    if (this.holds((call) => call.isUnheeded)) this.onStuck();
-    const first = this.order.first() ?? find(this.open, (call) => !call.unwind && !this.paused.has(call));
+    if (this.hasWait((call) => call.isUnheeded)) this.onStuck();
+    const first = this.first();
     if (first?.answer) {
-      this.open.delete(first);
-      this.order.removeFirst(first);
+      for (const calls of [this.open, this.unranked, this.fresh]) calls.delete(first);
+      this.written.delete(first.rank);
       this.hasOvertaken = !this.isEmpty;
       this.atLarge = this.isEmpty ? 0 : this.atLarge + 1;
       first.onAnswer?.();
@@ -223,7 +193,7 @@ export class Branches {
       this.timer = setTimeout(() => { this.resume(false); }, first ? 10 * MINUTE : SECOND);
     } else if (!first && this.atLarge === 0) {
       this.onStuck();
-    } else if (this.hasWaits) {
+    } else if (this.hasWait()) {
       this.timer = setTimeout(() => {
         this.wasImpatient = true;
         this.onStuck();

@@ -1,6 +1,6 @@
 /** The blocks of `job.cancellable`, and what a cancellation has done to them in this run. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { Diverged } from '../errors';
+import { DeadEnd } from '../errors';
 import { Cancelled, isCancellation } from '../signals';
 
 /** The jobs in whose blocks the caller is. A handler of batches has several jobs. */
@@ -20,17 +20,13 @@ export class Cancellation {
   }
 
   get error(): Error | undefined {
-    return this.skipped === undefined ? undefined : new Diverged(`step "${this.skipped}" is inside a cancellable `
+    return this.skipped === undefined ? undefined : new DeadEnd(`step "${this.skipped}" is inside a cancellable `
       + 'block, so the cancellation has skipped it\nMove the cleanup behind the block. Then retry the job.');
   }
 
-  async runBlock(work: () => unknown): Promise<unknown> {
+  runBlock(work: () => unknown): Promise<unknown> {
     this.openBlocks++;
-    try {
-      return await blocks.run(new Set(blocks.getStore()).add(this), work);
-    } finally {
-      this.openBlocks--;
-    }
+    return blocks.run(new Set(blocks.getStore()).add(this), async () => await work()).finally(() => this.openBlocks--);
   }
 
   /** Is it this job's cancellation, and nothing else? */

@@ -37,7 +37,7 @@ export class Journal {
   readonly execute: Execute = (statement) => this.repeating(() => this.lease.execute(statement));
   readonly calls = new ConsumerCalls(this.execute);
   private readonly steps = new Map<string, Step & { rank: number; large?: boolean }>();
-  private readonly passed = new Map<string, Promise<boolean>>();
+  private readonly passed = new Map<string, boolean>();
   private loading?: Promise<LoadedSteps>;
 
   constructor(private readonly lease: JobLease, private readonly way: Way, private readonly lose: () => never) {}
@@ -74,8 +74,14 @@ export class Journal {
     }
   }
 
-  hadPassed(name: string): Promise<boolean> {
-    const answer = this.passed.get(name) ?? this.askIfPassed(name, this.way.length);
+  async hadPassed(name: string): Promise<boolean> {
+    // What other branches call while the steps are loaded does not count.
+    const { length } = this.way;
+    const { lost, last }: LoadedSteps = this.lease.taken.has_steps ? await this.load() : {};
+    if (lost) this.lose();
+    const replaying = last && !this.way.has(last, length) ? true : undefined;
+    const answer = this.passed.get(name)
+      ?? await this.calls.hadPassed(this.lease.commits.receipt, name, replaying).catch(this.rethrow);
     this.passed.set(name, answer);
     return answer;
   }
@@ -102,15 +108,6 @@ export class Journal {
     }
   }
 
-  /** What other branches call while the steps are loaded does not count, so `length` is that of the way so far. */
-  private async askIfPassed(name: string, length: number): Promise<boolean> {
-    const { lost, passed = {}, last }: LoadedSteps = this.lease.taken.has_steps ? await this.load() : {};
-    if (lost) this.lose();
-    if (Object.hasOwn(passed, name)) return passed[name] as boolean;
-    const replaying = last && !this.way.has(last, length) ? true : undefined;
-    return this.calls.hadPassed(this.lease.commits.receipt, name, replaying).catch(this.rethrow);
-  }
-
   readonly rethrow = (error: unknown): never => {
     if (codeOf(error) === 'QN001') this.lose();
     throw error;
@@ -121,6 +118,7 @@ export class Journal {
       loaded.steps?.forEach((step, rank) => {
         this.steps.set(keyOf(step.step, step.kind === 'failure' ? { failure: step.round } : step), { ...step, rank });
       });
+      for (const [name, answer] of Object.entries(loaded.passed ?? {})) this.passed.set(name, answer);
       return loaded;
     });
   }

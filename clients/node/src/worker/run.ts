@@ -241,8 +241,7 @@ export class JobRun extends Run<JobLease> implements StepHost {
       const lease = started[i] as JobLease;
       const job = jobs[i] as Job;
       job.close();
-      job.usedSteps?.conclude(ending);
-      if (job.usedSteps?.hasExited) continue;
+      if (job.usedSteps?.conclude(ending)) continue;
       const { reason } = lease.abort;
       lease.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
       if (lease.verdict === common && 'error' in ending && !isCancelled) lease.thrown = ending;

@@ -15,7 +15,6 @@ export interface SavedError {
   inner?: Record<string, SavedError | SavedError[]>;
   dates?: Record<string, number>;
   sets?: Record<string, unknown[]>;
-  /** The fields that are HTTP responses, and the headers of a response or of the error itself. */
   responses?: Record<string, Parts>;
   headers?: Record<string, unknown>;
   value?: unknown;
@@ -27,7 +26,7 @@ const MAX_FIELD_LENGTH = 16_000;
 const MAX_ERRORS = 100;
 const BUILT_IN = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URIError, EvalError, AggregateError];
 /** The other fields of a response lead to its request and its socket. */
-const OF_RESPONSE = ['status', 'statusCode', 'statusText', 'statusMessage', 'ok', 'headers'];
+const OF_RESPONSE = ['status', 'statusCode', 'statusText', 'statusMessage', 'ok'];
 const SECRET_HEADER = /auth|cookie|passw|secret|credential|session|key$|token$/i;
 
 const isObject = (value: unknown) => typeof value === 'object' && value !== null;
@@ -64,7 +63,7 @@ function read(object: object, name: string): unknown {
   }
 }
 
-const isResponse = (value: object, field?: string) => (field === 'response' || 'headers' in value)
+const isResponse = (value: object, field: string) => (field === 'response' || 'headers' in value)
   && typeof (read(value, 'status') ?? read(value, 'statusCode')) === 'number';
 
 function headersOf(headers: unknown): Parts['headers'] {
@@ -74,20 +73,17 @@ function headersOf(headers: unknown): Parts['headers'] {
 }
 
 function responseOf(response: object): Parts {
-  const { headers, ...fields } = Object.fromEntries(OF_RESPONSE.map((name) => [name, read(response, name)]));
+  const fields = OF_RESPONSE.map((name) => [name, read(response, name)] as const);
   // A getter could read from the network.
-  for (const name of ['body', 'data']) fields[name] = Object.getOwnPropertyDescriptor(response, name)?.value;
-  const kept = Object.entries(fields).filter(([, value]) => isPlain(value));
-  return { fields: Object.fromEntries(kept), headers: headersOf(headers) };
+  for (const name of ['body', 'data']) fields.push([name, Object.getOwnPropertyDescriptor(response, name)?.value]);
+  const headers = headersOf(read(response, 'headers'));
+  return { fields: Object.fromEntries(fields.filter(([, value]) => isPlain(value))), headers };
 }
 
-/** Its own fields that are not enumerable, and the getters of its classes. */
-function hiddenNames(error: object): string[] {
-  const names = Object.getOwnPropertyNames(error);
-  for (let above = Reflect.getPrototypeOf(error); above; above = Reflect.getPrototypeOf(above)) {
-    for (const [name, it] of Object.entries(Object.getOwnPropertyDescriptors(above))) if ('get' in it) names.push(name);
-  }
-  return names.filter((name) => name !== 'stack' && name !== '__proto__');
+/** These include getters, and fields that are inherited or not enumerable. A response's URL may have a key. */
+function namesOf(object: object | null): string[] {
+  const all = object ? [...Object.getOwnPropertyNames(object), ...namesOf(Reflect.getPrototypeOf(object))] : [];
+  return all.filter((name) => !['stack', '__proto__', 'url'].includes(name));
 }
 
 function partsOf(thrown: Partial<AggregateError> & { code?: unknown }, depth: number): Parts {
@@ -99,9 +95,7 @@ function partsOf(thrown: Partial<AggregateError> & { code?: unknown }, depth: nu
   }
   const parts = { classes, fields: {}, inner: {}, dates: {}, sets: {}, responses: {} };
   const open = { ...thrown, name: thrown.name, code: thrown.code, cause: thrown.cause, errors: thrown.errors };
-  // The URL of a thrown response may have a key.
-  const names = !isError(thrown) && isResponse(thrown) ? OF_RESPONSE : hiddenNames(thrown);
-  const hidden = Object.fromEntries(names.map((field) => [field, read(thrown, field)]));
+  const hidden = Object.fromEntries(namesOf(thrown).map((field) => [field, read(thrown, field)]));
   const nested = (error: unknown) => toSaved(error, depth - 1);
   for (const [field, value] of Object.entries<unknown>({ ...hidden, ...open })) {
     const isOpen = Object.hasOwn(open, field);

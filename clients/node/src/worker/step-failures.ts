@@ -1,6 +1,6 @@
 /** A step's failure is saved once the handler goes on after it, so that each replay takes the same path. */
 import { seal, unseal } from '../codec';
-import { messageOf, SavedFailure } from '../errors';
+import { DeadEnd, messageOf } from '../errors';
 import { stringify } from '../json';
 import { Cancelled, Retry } from '../signals';
 import type { Position } from '../sql/consumer';
@@ -9,11 +9,6 @@ import type { JobLease } from './lease';
 import { isWritten, type Journal } from './journal';
 import { fromSaved, toSaved, type SavedError } from './saved-errors';
 import type { Way } from './way';
-
-interface Next {
-  call: Call;
-  position: Position;
-}
 
 /** Is it sure that the code which has got the failure makes the next call, and that each replay comes to both? */
 const leadsTo = (failed: Call, next: Call) => (
@@ -50,10 +45,10 @@ export class StepFailures {
   }
 
   /** The job will run again, but a step that has had its last attempt must not. */
-  saveLast(): Promise<void> {
+  async saveLast(): Promise<void> {
     const names = new Set(this.unsaved.filter(({ call }) => call.isLastAttempt).map(({ name }) => name));
     this.unsaved = this.unsaved.filter(({ name }) => names.has(name));
-    return this.saveAll();
+    if (names.size) await this.saveAll();
   }
 
   /** Throws what this call of the step has thrown in an earlier run. */
@@ -80,7 +75,7 @@ export class StepFailures {
     const failure = this.next(name);
     this.counts.set(name, failure);
     this.lease.commits.note({ step: name, failure });
-    return this.saveAll({ call, position: { step: name, round: 1 } });
+    return this.saveAll(call, { step: name, round: 1 });
   }
 
   note(call: Call, name: string, error: unknown): void {
@@ -91,18 +86,18 @@ export class StepFailures {
   }
 
   /** No branch goes on until the failures so far are saved. */
-  save(next?: Next): Promise<void> {
-    return this.isPending(next?.position.step) ? this.saveAll(next) : this.saving;
+  save(nextCall?: Call, next?: Position): Promise<void> {
+    return this.isPending(next?.step) ? this.saveAll(nextCall, next) : this.saving;
   }
 
-  private saveAll(next?: Next): Promise<void> {
+  private saveAll(nextCall?: Call, next?: Position): Promise<void> {
     const { source: { codec }, commits } = this.lease;
     const failures = this.unsaved.splice(0);
     return this.saving = this.saving.then(async () => {
       for (const { call, name, failure, error, json } of failures) {
         const stored = codec ? (await seal(codec, { json })).json : json;
         // The server keeps no way for a failure that is aside.
-        const way = next && leadsTo(call, next.call) ? { next: next.position } : { aside: call.isAside };
+        const way = nextCall && leadsTo(call, nextCall) ? { next } : { aside: call.isAside };
         const options = { failure, reset_attempts: call.hasOwnAttempts, ...way };
         // If the job is lost, the next step finds that out.
         await commits.saving({ step: name, failure },
@@ -118,7 +113,7 @@ export class StepFailures {
     const error = causesOf(thrown).find((cause) => this.saved.has(cause));
     const name = this.saved.get(error);
     if (error === undefined || name === undefined) return undefined;
-    return new SavedFailure(`step "${name}" has failed, and each retry would replay that: ${messageOf(error)}; to run `
+    return new DeadEnd(`step "${name}" has failed, and each retry would replay that: ${messageOf(error)}; to run `
       + `it again, use queen dead ${queue} ${id} --retry --forget ${name}, or queen.forget_failure`, { cause: thrown });
   }
 }

@@ -1,9 +1,10 @@
 /** The options `maxAttempts` and `timeLimit` of a step. */
+import { setMaxListeners } from 'node:events';
 import { count } from '../checks';
 import { milliseconds, SECOND } from '../duration';
-import { StepTimeout } from '../errors';
+import { StepTimeout, type Interruption } from '../errors';
 import type { StepOptions } from '../flow-types';
-import type { Abort } from './abort';
+import { Abort } from './abort';
 import { Alarm } from './time';
 
 /** How long an interrupted handler or step is waited for. JavaScript has no way to kill it. */
@@ -11,17 +12,9 @@ export const GRACE = SECOND;
 
 export const STEP_OPTIONS = ['maxAttempts', 'timeLimit'];
 
-export interface Limits {
-  maxAttempts?: number;
-  /** In milliseconds. */
-  timeLimit?: number;
-}
-
-export function limitsOf({ maxAttempts, timeLimit }: StepOptions): Limits {
-  return {
-    maxAttempts: maxAttempts === undefined ? undefined : count(maxAttempts, 'maxAttempts', 32_767),
-    timeLimit: timeLimit === undefined ? undefined : count(Math.ceil(milliseconds(timeLimit)), 'timeLimit'),
-  };
+export function checkLimits({ maxAttempts, timeLimit }: StepOptions): void {
+  if (maxAttempts !== undefined) count(maxAttempts, 'maxAttempts', 32_767);
+  if (timeLimit !== undefined) count(Math.ceil(milliseconds(timeLimit)), 'timeLimit');
 }
 
 /**
@@ -31,7 +24,8 @@ export function limitsOf({ maxAttempts, timeLimit }: StepOptions): Limits {
 export async function withTimeLimit(
   name: string, limit: number, outer: Abort, work: (abort: Abort) => unknown, onIgnored: (reason: StepTimeout) => void,
 ): Promise<unknown> {
-  const abort = outer.addInner();
+  const abort = new Abort();
+  const follow = () => { abort.fire(outer.reason as Interruption); };
   let timeout: StepTimeout | undefined;
   const alarm = new Alarm(() => {
     if (timeout) {
@@ -42,10 +36,13 @@ export async function withTimeLimit(
     }
   });
   alarm.ringBy(performance.now() + limit);
+  abort.reason = outer.reason;
+  setMaxListeners(Infinity, outer.signal);
+  outer.signal.addEventListener('abort', follow);
   try {
     return await work(abort);
   } finally {
     alarm.cancel();
-    outer.removeInner(abort);
+    outer.signal.removeEventListener('abort', follow);
   }
 }

@@ -4,7 +4,7 @@ import { checked, checkFunction, kindOf, warnOnce } from '../checks';
 import { seal, sendSealed, unseal } from '../codec';
 import { interval, milliseconds, type Duration } from '../duration';
 import { encode, resultToJson } from '../encoding';
-import { codeOf, Diverged, ignore, Interruption, Misplaced, SavedFailure, StepTimeout } from '../errors';
+import { codeOf, DeadEnd, ignore, Interruption, Misplaced, StepTimeout } from '../errors';
 import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, TransactionOptions, WaitOptions } from '../flow-types';
 import { parse } from '../json';
 import { Cancelled, Postpone, Waiting } from '../signals';
@@ -21,7 +21,7 @@ import { isWritten, Journal, keyOf } from './journal';
 import type { Verdict } from './protocol';
 import { callsIn, openerIn } from './source';
 import { StepFailures } from './step-failures';
-import { limitsOf, STEP_OPTIONS, withTimeLimit, type Limits } from './step-limits';
+import { checkLimits, STEP_OPTIONS, withTimeLimit } from './step-limits';
 import { COMPLETE, REQUEUE, Unsaved, verdictFor, verdictOnThrow, type Ending } from './verdicts';
 import { labelOf, Way } from './way';
 
@@ -113,10 +113,6 @@ export class Steps {
     this.branches = new Branches(lease.taken.attempt > 1, () => { this.unwind('wait'); });
   }
 
-  get hasExited(): boolean {
-    return this.exit !== undefined;
-  }
-
   /** What interrupts the caller. */
   get abort(): Abort {
     return this.scope?.abort ?? this.lease.abort;
@@ -173,9 +169,8 @@ export class Steps {
       if (isDatabase(options) || 'transaction' in Object(options) || Object.values(options).some(isDatabase)) {
         throw new Misplaced(`step "${name}" takes no transaction, since that could undo it; use job.transaction`);
       }
-      const limits = limitsOf(checked(options, STEP_OPTIONS));
-      return this.once(call, name, limits, async (save) => {
-        await save(await this.limited({ name, call, isTransaction: false }, limits, work), this.journal.calls);
+      return this.once(call, name, checked(options, STEP_OPTIONS), async (save) => {
+        await save(await this.limited({ name, call, isTransaction: false }, options, work), this.journal.calls);
       });
     });
   }
@@ -186,9 +181,8 @@ export class Steps {
       checkFunction(work, `the work of step "${name}"`);
       if (isDatabase(options)) throw new TypeError('transaction() takes its pool as { using }');
       const open = openerIn(source, checked(options, ['using', ...STEP_OPTIONS]).using, 'using');
-      const limits = limitsOf(options);
-      return this.once(call, name, limits, (save) => atomically(open,
-        (transaction) => this.limited({ name, call, isTransaction: true }, limits, () => work(transaction as never)),
+      return this.once(call, name, options, (save) => atomically(open,
+        (transaction) => this.limited({ name, call, isTransaction: true }, options, () => work(transaction as never)),
         (transaction, value) => save(value, callsIn(transaction, 'transaction()', source)())));
     });
   }
@@ -271,21 +265,22 @@ export class Steps {
     this.hasFailed = this.job.verdict !== undefined || ('error' in ending && !this.cancellation.is(ending.error));
     if ('value' in ending) this.failedCleanup = undefined;
     if ('value' in ending && this.branches.wasImpatient && this.branches.isEmpty) this.warnOfHoldUp();
-    if (this.branches.hasWaits) this.unwindAtEnd(ending);
+    if (this.branches.hasWait()) this.unwindAtEnd(ending);
     if (this.isCutShort && 'error' in ending && this.failures.isUnsaved(ending.error)) this.exit = ending;
     this.stopAfterFailure();
     return this.branches.settled(() => this.isCleaningUp && this.cancellation.openBlocks > 0 && !this.refusal);
   }
 
-  /** The steps have ended too, and may overrule the handler. */
-  conclude(ending: Ending): void {
+  /** The steps have ended too. Returns whether they overrule the handler. */
+  conclude(ending: Ending): boolean {
     const { job: { verdict }, lease } = this;
-    if (lease.abort.reason || (verdict && verdict.outcome !== 'retry')) return;
+    if (lease.abort.reason || (verdict && verdict.outcome !== 'retry')) return this.exit !== undefined;
     const error = this.hasFailed
       ? this.failures.escaped(verdict?.cause ?? ('error' in ending ? ending.error : undefined))
       : this.way.divergence() ?? this.cancellation.error;
     if (error) this.exit ??= { error };
     else if (this.isCleaningUp) this.exit ??= this.failedCleanup ?? ('error' in ending ? 'cancelled' : undefined);
+    return this.exit !== undefined;
   }
 
   skippedWait(): Promise<string | undefined> {
@@ -296,7 +291,7 @@ export class Steps {
   async leave(): Promise<void> {
     const { lease, exit, failures } = this;
     if (typeof exit === 'object') {
-      const isFinal = [Misplaced, SavedFailure, Diverged].some((kind) => exit.error instanceof kind)
+      const isFinal = exit.error instanceof Misplaced || exit.error instanceof DeadEnd
         || (exit.error === this.refusal && codeOf(exit.error) === TOO_LARGE);
       lease.verdict = verdictOnThrow(exit.error, isFinal ? 'fail' : 'retry');
       lease.thrown = exit;
@@ -333,10 +328,9 @@ export class Steps {
   }
 
   /** Replays a step, or performs it. */
-  private async once(
-    call: Call, name: string, { maxAttempts }: Limits, perform: (save: Save) => Promise<void>,
-  ): Promise<unknown> {
+  private async once(call: Call, name: string, limits: StepOptions, run: (save: Save) => unknown): Promise<unknown> {
     const { journal, lease: { source: { codec }, commits } } = this;
+    checkLimits(limits);
     await this.goOn(call, name);
     await this.failures.replay(call, name);
     const saved = await journal.recall(call, name, ['saved']);
@@ -349,11 +343,11 @@ export class Steps {
       if (this.cancellation.isKnown && !this.ending) this.cancellation.skipped ??= name;
       throw new Cancelled(name);
     }
-    if (call.isCancellable ?? maxAttempts !== undefined) await this.begin(call, name, maxAttempts);
+    if (call.isCancellable ?? limits.maxAttempts) await this.begin(call, name, limits.maxAttempts);
 
     const state: { json?: string; isSaving?: boolean; mayBeSaved?: boolean } = {};
     try {
-      await perform(async (value, calls) => {
+      await run(async (value, calls) => {
         state.isSaving = true;
         // Work that returns after its signal may be incomplete.
         if (this.lease.abort.reason) throw this.lease.abort.reason;
@@ -393,8 +387,10 @@ export class Steps {
   private async approach(call: Call, name: string, round = 1): Promise<void> {
     const { source: { queue, test }, taken: { id } } = this.lease;
     const position = { step: name, round };
-    // Another branch may still be on its way to the call that is owed. A step around this one has begun already.
-    if (this.way.isOwing && !call.isNested && !await this.branches.pause(call)) {
+    // A step around this one has begun already, and one that a cancellation skips is on no way.
+    const isOnWay = () => !call.isNested && !(call.isCancellable && !call.isWait && this.lease.isCancelled);
+    // Another branch may still be on its way to the call that is owed.
+    if (isOnWay() && this.way.divergence() && !await this.branches.pause(call) && isOnWay()) {
       const error = this.refusal || this.hasFailed ? undefined : this.way.divergence(position);
       throw error ?? this.unwind(undefined);
     }
@@ -434,17 +430,20 @@ export class Steps {
     if (this.isCutShort) this.exit = 'requeue';
   }
 
-  private limited(step: Omit<Scope, 'steps' | 'abort'>, { timeLimit }: Limits, work: () => unknown): Promise<unknown> {
-    const { name } = step;
+  private limited(step: Omit<Scope, 'steps' | 'abort'>, limits: StepOptions, work: () => unknown): Promise<unknown> {
     const { source: { test }, taken: { id } } = this.lease;
-    if (test?.events.timesOut(id, name)) return Promise.reject(new StepTimeout(name));
-    const run = (abort: Abort) => this.within({ ...step, abort }, work);
-    if (timeLimit === undefined) return run(this.abort);
-    return withTimeLimit(name, timeLimit, this.abort, run, (reason) => { this.host.interrupt('timeout', reason); });
+    const interrupt = (reason: StepTimeout) => { this.host.interrupt('timeout', reason); };
+    if (test?.events.timesOut(id, step.name)) {
+      // Without a limit of its own, only the job's could stop it.
+      if (limits.timeLimit === undefined) interrupt(new StepTimeout(step.name));
+      return Promise.reject(new StepTimeout(step.name));
+    }
+    const run = (abort: Abort) => this.within({ ...step, abort, steps: this }, work);
+    if (limits.timeLimit === undefined) return run(this.abort);
+    return withTimeLimit(step.name, milliseconds(limits.timeLimit), this.abort, run, interrupt);
   }
 
-  private async within(step: Omit<Scope, 'steps'>, work: () => unknown): Promise<unknown> {
-    const scope: Scope = { ...step, steps: this };
+  private async within(scope: Scope, work: () => unknown): Promise<unknown> {
     scope.call.isWorking = true;
     // The answers of other calls were held back until this one had its rank.
     this.branches.schedule();
@@ -491,7 +490,7 @@ export class Steps {
     // Another branch would save that failure, and the job would end as cancelled without its cleanup.
     if (failed && this.ending && call.follows !== failed.call) this.refuse(failed.error, new Waiting());
     this.failedCleanup = undefined;
-    await this.failures.save({ call, position: { step: name, round } });
+    await this.failures.save(call, { step: name, round });
   }
 
   private checkOutside(what: string): void {
@@ -545,9 +544,8 @@ export class Steps {
     if (call.isNested || kind === 'question') call.isAside = true;
     else if (this.cancellation.isInBlock) call.isCancellable = true;
     else call.isCleanup = this.lease.isCancelled;
-    const raise = (error: unknown) => this.raise(call, error);
     let result: Promise<T> = this.branches.run(
-      call, () => (refusal ? Promise.reject(refusal) : work(call)).catch(raise),
+      call, () => (refusal ? Promise.reject(refusal) : work(call)).catch((error: unknown) => this.raise(call, error)),
     ).finally(() => {
       // A handler that unwinds never gets to await its other steps, whose rejections would end the process.
       if (this.refusal ?? this.lease.abort.reason ?? this.lease.isCancelled) result.catch(ignore);
@@ -591,10 +589,10 @@ export class Steps {
   private unwindAtEnd(ending: Ending): void {
     const { branches, cancellation } = this;
     const counts = 'error' in ending
-      ? ending.error instanceof Waiting : !branches.hasOvertaken || branches.holds((call) => call.isUnheeded);
+      ? ending.error instanceof Waiting : !branches.hasOvertaken || branches.hasWait((call) => call.isUnheeded);
     // If only one branch has got a `Cancelled`, the waits that its cleanup leaves behind have lost a race.
     const owesCleanup = (call: Call) => call.isCancellable ?? (call.isCleanup && cancellation.thrown.size > 1);
-    if (counts || (this.isCleaningUp && branches.holds(owesCleanup))) this.unwind('wait');
+    if (counts || (this.isCleaningUp && branches.hasWait(owesCleanup))) this.unwind('wait');
     else if (this.isCleaningUp) branches.unwind(new Waiting());
     else this.unwind(undefined);
   }
