@@ -295,7 +295,7 @@ for (const [name, [state, handler]] of Object.entries(lastAttempts)) {
       fail();
     }, { maxAttempts: 1 }), ++runs), { queueOptions: { retry_delay: '0' } });
     await ends(state);
-    assert.equal(payouts, 1);
+    assert.deepEqual([payouts, runs], [1, state === 'dead' ? 1 : 2]);
   });
 }
 
