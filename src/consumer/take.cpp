@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "consumer/list_wait.h"
+#include "consumer/test_rights.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
 #include "log/push/flush.h"
@@ -257,6 +258,14 @@ worker_take(WorkerTake *take)
 void
 worker_take_for_test(WorkerTake *take)
 {
+	LocalArray<TestedQueue> queues = {};
+
+	/* nothing is taken from the others, and the role must learn nothing about them */
+	for (const SetMember &member : take->set->members)
+		if (member.problem != MemberProblem::denied)
+			queues.append({member.tenant, member.queue});
+	if (!test_is_allowed(queues))
+		return worker_take(take);
 	for (SetMember &member : take->set->members)
 	{
 		if (member.wanted != WantedKind::work && member.problem != MemberProblem::denied)

@@ -40,7 +40,7 @@ struct WorkerTake : Laps
 /* Fill the slots, and take ahead. */
 void worker_take(WorkerTake *take);
 
-/* The same for a test, which also gets what its transaction has pushed. Waits for other tests of the same logs. */
+/* The same for an admin's test, which also gets what its transaction has pushed. Waits for other tests of its logs. */
 void worker_take_for_test(WorkerTake *take);
 
 /* Is another take likely to find something? */

@@ -5,11 +5,11 @@
  */
 #include <algorithm>
 
+#include "consumer/test_rights.h"
 #include "handlers/call.h"
 #include "handlers/round.h"
 #include "handlers/watchdog.h"
 #include "log/push/flush.h"
-#include "log/push/push_buffer.h"
 #include "server/calls/call_site.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
@@ -154,19 +154,24 @@ run_until_idle(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 void
 warn_of_pending_pushes(const LocalArray<HandlerRun> &runs)
 {
-	int count = 0;
-	BufferedPartition **partitions = push_buffer_count() > 0 ? push_buffer_sorted(&count) : nullptr;
-
 	for (const HandlerRun &run : runs)
-		if (std::any_of(partitions, partitions + count, [&](const BufferedPartition *partition) {
-				return strcmp(name_to_cstring(partition->queue->name), run.row.queue) == 0;
-			}))
+		if (has_unwritten_pushes(&run.row.tenant, name_from_cstring(run.row.queue)))
 			ereport(
 				WARNING,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("what this transaction has pushed to queue \"%s\" was not handled", run.row.queue),
 				 errhint(
 					 "A push reaches its log at the commit. Commit first, or pass options => '{\"test\": true}'.")));
+}
+
+bool
+may_test(const LocalArray<HandlerRun> &runs)
+{
+	LocalArray<TestedQueue> queues = {};
+
+	for (const HandlerRun &run : runs)
+		queues.append({&run.row.tenant, name_from_cstring(run.row.queue)});
+	return test_is_allowed(queues);
 }
 
 void
@@ -216,7 +221,7 @@ queen_run_handlers(PG_FUNCTION_ARGS)
 
 	if (SPI_connect_ext(commits ? SPI_OPT_NONATOMIC : 0) != SPI_OK_CONNECT)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
-	with_test_mode(is_test, [&] { run_exclusively(runs, deadline); });
+	with_test_mode(is_test && may_test(runs), [&] { run_exclusively(runs, deadline); });
 	SPI_finish();
 	if (!is_test)
 		warn_of_pending_pushes(runs);

@@ -9,6 +9,7 @@
 #include "limits/overrides.h"
 #include "server/clock.h"
 #include "server/memory/kept_array.h"
+#include "server/rights/rights.h"
 #include "server/tables/relations.h"
 #include "server/transactions/locks.h"
 #include "server/transactions/test_mode.h"
@@ -394,7 +395,9 @@ admission_open(Admission *admission, const QueueRow *queue, int64 group_id, Read
 	admission_open_to_look(admission, queue, group_id, read_leases);
 	admission->asker.owner = MyProcPid;
 	admission->asker.changes_overrides = overrides_are_changed();
-	admission->asker.ignores_rates = test_mode.is_on;
+	/* a handler that runs in a test may take from any queue */
+	admission->asker.ignores_rates =
+		test_mode.is_on && role_may_call(GetUserId(), "drop_queue", Right::admin, name_from_cstring(queue->name));
 	if (!admission->limited)
 		return;
 	if (shared_ledger == nullptr)

@@ -165,19 +165,34 @@ allowed_by_keys(Admission *admission, const QueueState *queue, TimestampTz now, 
 	return std::clamp(census.allowed, (int64) census.is_sample, census.wanted);
 }
 
-/* At most so many ready jobs have been delivered before. A side line that may have any counts as one. */
+/* Too many dead entries count as a job, since 0 would strand one behind them. */
+bool
+has_side_line(int64 log_id, int16 priority, int64 work)
+{
+	const MarkKey mark = {own_install_id(), log_id, priority, MarkedIndex::side_line};
+	MessageTable messages;
+	IndexScan scan;
+
+	message_table_open(&messages, AccessShareLock);
+	message_scan_open(&scan, &messages, MarkedIndex::ready, nullptr);
+	message_scan_start(&scan, MarkedIndex::ready, log_id, priority, Max(scan_mark(&mark), side_line_orders));
+
+	const bool found = index_scan_next_within(&scan, ForwardScanDirection, &work);
+
+	index_scan_close(&scan);
+	message_table_close(&messages);
+	return found || work < 0;
+}
+
+/* At most so many ready jobs have been delivered before. A side line counts as one. */
 int64
-jobs_past_rates(const QueueState *queue)
+jobs_past_rates(const QueueState *queue, int64 work)
 {
 	int64 jobs = 0;
 
 	for (int16 priority = priority_high; priority >= priority_low; priority--)
 		if (const Gauges &gauges = queue->gauges[priority - priority_low]; gauges.ready > 0)
-		{
-			const MarkKey side_line = {own_install_id(), queue->log_id, priority, MarkedIndex::side_line};
-
-			jobs += Max(gauges.lapsed, (int64) (marked_scan_peek(&side_line) != core::mark_nothing));
-		}
+			jobs += gauges.lapsed > 0 ? gauges.lapsed : (int64) has_side_line(queue->log_id, priority, work);
 	return jobs;
 }
 
@@ -206,7 +221,7 @@ apply_limits(const QueueState *queue, int64 group_id, Demand *demand, TimestampT
 		(limits.per_key.in_flight > 0 || limits.per_key.rate > 0 || limits.overrides.any))
 		demand->startable = allowed_by_keys(&admission, queue, now, work);
 	if (group_id == 0 && row.options.rate_counts == RateCounts::jobs && limits.count_rates())
-		demand->startable = Max(demand->startable, Min(jobs_past_rates(queue), places));
+		demand->startable = Max(demand->startable, Min(jobs_past_rates(queue, work), places));
 	/* time alone ends a rate's refusal, and without workers nothing else would wake the database */
 	if (demand->startable == 0 && ready > 0 && limits.count_rates())
 		agenda_foresee(Chore::statistics);

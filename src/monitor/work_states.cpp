@@ -16,6 +16,7 @@
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/rows/message_rows.h"
+#include "workqueue/take/side_line.h"
 
 namespace queen
 {
@@ -379,6 +380,17 @@ find_oldest_ready(WorkStatePass *pass, PriorityTally *lane, int64 *floor, int64 
 	return false;
 }
 
+/* The side line is in the order of keys, so each key's first job there may be the oldest. */
+void
+find_oldest_in_side_line(WorkStatePass *pass, PriorityTally *lane)
+{
+	const MarkKey key = {pass->messages.install_id, lane->queue->log_id, lane->priority, MarkedIndex::side_line};
+	int64 order = Max(pass->from_floors ? scan_mark(&key) : core::mark_bottom, side_line_orders);
+
+	while (find_oldest_ready(pass, lane, &order, PG_INT64_MAX))
+		order = side_line_next_section(order);
+}
+
 /*
  * Visit the messages in flight; an index on their age would slow down every delivery. Starting with the last leases
  * and stopping at their number avoids most entries of completed messages.
@@ -427,9 +439,15 @@ scan_lane(WorkStatePass *pass, PriorityTally *lane)
 	if (unexpired > 0)
 	{
 		const bool keyless = find_oldest_ready(pass, lane, &lane->floors.ready, keyed_orders - 1);
+		const int64 keyed_floor = lane->floors.keyed;
 
-		if (!find_oldest_ready(pass, lane, &lane->floors.keyed, PG_INT64_MAX) && !keyless)
+		if (find_oldest_ready(pass, lane, &lane->floors.keyed, PG_INT64_MAX))
+			find_oldest_in_side_line(pass, lane);
+		else if (!keyless)
 			lane->ready.seen_all = !pass->from_floors;
+		/* new jobs come below the side line */
+		if (lane->floors.keyed >= side_line_orders)
+			lane->floors.keyed = keyed_floor;
 	}
 	pass->visits += (lane->in_flight.stored != 0) + (gauges->in_flight > 0) + (unexpired > 0);
 }

@@ -128,6 +128,34 @@ my $chain = "SELECT FROM queen.enqueue_batch('jobs', '[1, 2]'); CALL queen.run_h
 is(rolled_back($chain =~ s/run_handlers\(/run_handlers(options => '{"test": true}'/r), '4|0 1,2', 'in a test, handlers ignore rates and get the pushes') for 1 .. 2;
 is(sql("BEGIN; $chain; COMMIT"), '1|0', 'a transaction block alone is no test');
 
+sub warnings_of { return ($node->psql('postgres', "SET client_min_messages = warning; BEGIN; $_[0]; ROLLBACK"))[2]; }
+my $as_test = q{CALL queen.run_handlers(options => '{"test": true}');};
+is(warnings_of(push_to('events', 1) . $as_test . push_to('beside', 2) . 'CALL queen.run_handlers()'), '', 'a push that a test has written is not pending');
+like(warnings_of(push_to('events', 1) . $as_test . push_to('events', 2) . 'CALL queen.run_handlers()'), qr/was not handled/, 'a later one is');
+
+# rights
+sql(q{CREATE ROLE app LOGIN; SELECT queen.grant_producer('app'), queen.grant_consumer('app'), queen.grant_handlers('app'), queen.grant_admin('app', 'own');
+	SELECT queen.create_queue(q, 'work', '{"rate_limit": 1, "rate_interval": "1 day"}'), queen.enqueue_batch(q, '[1, 2, 3]') FROM unnest('{own, foreign, handled}'::text[]) q;
+	SELECT queen.create_queue('free', 'work'), queen.enqueue('free', '1'), queen.create_queue('shared', 'log'), queen.subscribe('shared', 'g');
+	GRANT CREATE ON SCHEMA public TO app});
+
+sub as_app
+{
+	my (undef, $out, $err) = $node->psql('postgres', "SET client_min_messages = warning; $_[0]", extra_params => [ '-U', 'app' ]);
+
+	return join ' ', (grep { $_ ne '' } split /\n/, $out), $err =~ /admin privilege for queue "(\w+)"/ ? "needs $1" : $err || ();
+}
+
+is(as_app("BEGIN; SELECT run('own'); ROLLBACK"), '1,2,3', 'an admin of the queue can test it');
+is(as_app("SELECT run('foreign')"), '1 needs foreign', 'a consumer cannot bypass a rate');
+is(as_app("SELECT run('free')"), '1', 'and gets no warning if it misses nothing');
+is(as_app('BEGIN;' . push_to('shared', 1) . "SELECT run('shared', 'g'); SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND pid = pg_backend_pid(); ROLLBACK"),
+	'none 0 needs shared', 'nor can it write its pushes early');
+as_app(q{CREATE FUNCTION drain(job jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN ASSERT NOT EXISTS (SELECT FROM queen.dequeue('foreign')); END $$;
+	SELECT queen.declare_handler(q, 'drain(jsonb)') FROM unnest('{own, handled}'::text[]) q});
+is(as_app(q{CALL queen.run_handlers('handled', options => '{"test": true}')}), '1|0 needs handled', 'the same holds for handlers');
+is(as_app(q{CALL queen.run_handlers('own', options => '{"test": true}')}), '3|0', "and for the calls of a tested handler's function");
+
 is(sql('SELECT count(*) FROM queen.verify()'), 0, 'the tables are sound');
 check_log($node);
 done_testing();

@@ -5,6 +5,7 @@ use warnings;
 
 use FindBin;
 use lib $FindBin::RealBin;
+use List::Util qw(min);
 use Queen;
 use Test::More;
 
@@ -133,6 +134,91 @@ for my $key ('NULL', "'a'")
 	each_held($q, 'retry(id, receipt)');
 	is(take($q), '1', "$q: they neither start nor hold up a retry");
 }
+
+# The due jobs of a held key are moved to the side line.
+sub hold { sql(qq{SELECT queen.configure_key('$_[0]', '$_[1]', '{"max_in_flight_per_key": 0}')}); }
+sub release { sql("SELECT queen.configure_key('$_[0]', '$_[1]', 'null')"); }
+sub take_one { return sql("SELECT message FROM queen.dequeue('$_[0]', 1, '6 h')"); }
+
+create('replaced', '"rate_limit": 3');
+sql("SELECT queen.enqueue('replaced', to_jsonb(n), key => 'a', dedup_key => n::text) FROM generate_series(1, 3) n");
+take('replaced');
+hold('replaced', 'a');
+each_held('replaced', "postpone(id, receipt, '0')");
+take('replaced');
+sql("SELECT queen.enqueue('replaced', (n + 10)::text::jsonb, key => 'a', dedup_key => n::text, on_duplicate => 'replace') FROM generate_series(1, 2) n");
+release('replaced', 'a');
+is(take('replaced'), '3', 'a job that replaces a resumption waits for the rate, and holds up no other');
+
+for my $counts (qw(jobs deliveries))
+{
+	my $q = "order $counts";
+
+	create($q, '"rate_limit": 1000');
+	add($q, 1, 1, "'a'");
+	take($q);
+	hold($q, 'a');
+	add($q, 2, 3, "'a'");
+	each_held($q, 'retry(id, receipt)');
+	take($q);
+	configure($q, qq{"rate_counts": "$counts"});
+	release($q, 'a');
+	is(join(',', map { take_one($q) } 1 .. 3), '1,2,3', "$q: a retry goes before its key's new jobs");
+}
+
+create('watched', '"rate_limit": 20');
+add('watched', 1, 1, "'k1'");
+add('watched', 2, 20, "'k' || n");
+take('watched');
+sql(q{SELECT queen.configure_key('watched', 'k' || n, '{"max_in_flight_per_key": 0}') FROM generate_series(1, 20) n});
+each_held('watched', 'retry(id, receipt)', 'n < 20');
+take('watched');
+add('watched', 21, 21, "'new'");
+sql('SELECT queen.collect()');
+is(sql(q{SELECT abs(oldest_ready_age - extract(epoch FROM collected_at - (SELECT enqueued_at FROM queen.list_jobs('watched') WHERE message = '1'))) < 0.0001
+	FROM queen.pg_stat_queen_queues WHERE queue = 'watched' AND ready > 0}), 't', 'the oldest ready job may be in the side line');
+is(sql("SELECT queen.demand('watched')"), 2, 'the side line adds to the demand of the running job');
+sql("SELECT queen.cancel_job('watched', message_id) FROM queen.list_jobs('watched') WHERE message < '20'");
+sql('SELECT queen.collect()');
+is(sql("SELECT queen.demand('watched')"), 1, 'unless it is empty');
+
+# Each of many keys has a running job, and a retry in the side line.
+sub rows_read
+{
+	my $sum = "SELECT sum(pg_stat_get_xact_tuples_fetched(indexrelid)) FROM pg_index WHERE indrelid = 'queen.messages'::regclass";
+	my @sums = split /\n/, sql("BEGIN; $sum;" . "SELECT FROM queen.dequeue('$_[0]'); $sum;" x 4 . 'COMMIT');
+
+	# now and then, a call checks the marks
+	return min(map { $sums[$_] - $sums[ $_ - 1 ] } 1 .. $#sums);
+}
+
+sub finds_free_keys
+{
+	my @first = @_;
+
+	return join(',', map { each_held('busy', 'complete(id, receipt)', "n = $_"); take_one('busy') } @first) eq join(',', map { $_ + 1 } @first);
+}
+
+create('busy', '"rate_limit": 100000');
+add('busy', 0, 2999, '(n / 2)::text');
+take('busy');
+configure('busy', '"max_in_flight_per_key": 1');
+each_held('busy', 'retry(id, receipt)', 'n % 2 = 1');
+take('busy') for 1 .. 3;
+cmp_ok(rows_read('busy'), '<', 400, 'below the rate, a call does not read the jobs of busy keys');
+configure('busy', '"rate_limit": 1');
+take('busy');
+cmp_ok(rows_read('busy'), '<', 400, 'nor at the rate');
+ok(finds_free_keys(0, 2, 4, 6, 8), 'where it finds the one key that is free');
+configure('busy', '"rate_limit": "off", "rate_limit_per_key": 1');
+add('busy', 5000, 5001, "'spent'");
+take('busy');
+each_held('busy', 'complete(id, receipt)', 'n = 5000');
+take('busy');
+configure('busy', '"rate_limit": 1');
+add('busy', 5002, 5002, 'NULL');
+take('busy');
+ok(finds_free_keys(10, 12, 14, 16, 18), 'also while another key waits for its rate');
 
 check_log($node);
 done_testing();

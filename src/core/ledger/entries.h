@@ -247,9 +247,6 @@ void wake_key(Ledger &ledger, Scope &scope, Int key) noexcept;
 
 void wake_due_keys(Ledger &ledger, Scope &scope, Now now) noexcept;
 
-/* When wake_due_keys has something to do, or never. */
-Micros next_due_key(const Ledger &ledger, const Scope &scope) noexcept;
-
 /* Unlist some keys of use_ready or use_parked. */
 void shed_keys(Ledger &ledger, Scope &scope, Use use, int most) noexcept;
 

@@ -559,6 +559,9 @@ bool is_turn_stale(const Ledger &ledger, const Scope &scope, int lane, const Tur
 /* Give a listed key no turns while it is at its limit, if it still is. */
 void park(Ledger &ledger, Scope &scope, int lane, const Asker &asker, Int key, Now now) noexcept;
 
+/* When time alone wakes a parked key, as it does each that waits for its rate; or never. */
+Micros next_due_key(const Ledger &ledger, const Scope &scope) noexcept;
+
 /* Report that a message has become visible, or visible again. */
 void tell(Ledger &ledger, Scope &scope, int lane, Int key, Int order) noexcept;
 

@@ -286,6 +286,20 @@ flush_pushes()
 		write_in_time(nullptr);
 }
 
+bool
+has_unwritten_pushes(const pg_uuid_t *tenant, Name name)
+{
+	const BufferedQueue *queue = push_buffer_find_queue(own_install_id(), tenant, name);
+	const BufferedFrame *frame = push_buffer_last();
+
+	if (queue == nullptr)
+		return false;
+	for (uint64 left = push_buffer_count(); left > queue->void_below; left--, frame = frame->previous)
+		if (frame == nullptr || frame->partition->queue == queue)
+			return true;
+	return false;
+}
+
 void
 lock_log_for_test(const pg_uuid_t *tenant, Name queue)
 {

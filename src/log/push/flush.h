@@ -16,6 +16,9 @@ extern const TransactionParticipant push_participant;
 /* Write the buffer now: new names, then keys, then segments. Raises. */
 void flush_pushes();
 
+/* Does the buffer hold pushes to this log that are still to be written? If they have spilled, it may. */
+bool has_unwritten_pushes(const pg_uuid_t *tenant, Name queue);
+
 /* Wait until no other transaction tests this log, and keep others waiting until ours ends. Raises. */
 void lock_log_for_test(const pg_uuid_t *tenant, Name queue);
 

@@ -124,9 +124,9 @@ replace_earlier(PutTarget *target, KeyHolder *earlier, WorkMessage *message)
 		job_end(&target->messages, &target->queue, &earlier->row, JobEnd::replaced, earlier->row.attempts);
 		/*
 		 * Keep the position, or a message that is replaced often would never reach the front. But rollbacks and
-		 * permits are counted by the order, and must not pass to a different job.
+		 * permits are counted by the order, and must not pass to a different job. Nor may a place in the side line.
 		 */
-		if (earlier->fate == Fate::waiting && !earlier->row.returns.regained &&
+		if (earlier->fate == Fate::waiting && !earlier->row.returns.regained && earlier->row.order < side_line_orders &&
 			earlier->row.key_hash == key_hash_of(key_of(message->headers)))
 			message->order = earlier->row.order;
 	}

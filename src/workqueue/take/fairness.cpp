@@ -82,6 +82,12 @@ must_yield(Take *take, const MessageRow *row, bool alone)
 }
 
 bool
+goes_first_in_turn(const MessageRow *row)
+{
+	return !keeps_returning(row) || (!test_mode.is_on && pg_prng_bool(&pg_global_prng_state));
+}
+
+bool
 keeps_rolling_back(const Take *take, const MessageRow *row, int32 aborted, TimestampTz *since)
 {
 	if (const Delivered *own = setting_preloaded() ? nullptr : find_delivered(take, row))

@@ -20,6 +20,9 @@ bool must_yield(Take *take, const MessageRow *row, bool alone);
  */
 bool keeps_rolling_back(const Take *take, const MessageRow *row, int32 aborted, TimestampTz *since);
 
+/* Does this job of the side line go before the other jobs of its key, this time? */
+bool goes_first_in_turn(const MessageRow *row);
+
 /* Has the call begun a batch, which a job that needs a call of its own cannot join? */
 inline bool
 has_begun_batch(const Take *take)

@@ -4,6 +4,7 @@
 #ifndef QUEEN_WORKQUEUE_TAKE_SIDE_LINE_H
 #define QUEEN_WORKQUEUE_TAKE_SIDE_LINE_H
 
+#include "server/memory/containers.h"
 #include "workqueue/rows/message_rows.h"
 
 namespace queen
@@ -28,8 +29,34 @@ job_is_past_rates(const QueueRow *queue, const MessageRow *row)
 /* An order behind the key's other jobs in the side line. Raises. */
 int64 side_line_draw_order(int64 key);
 
-/* Take the jobs of one priority from the side line. Raises. */
+/* The first order after the section that has this one. */
+int64 side_line_next_section(int64 order);
+
+/* What the turns of one priority know of its side line. side_turns_end must follow side_turns_begin. */
+struct SideTurns
+{
+	struct Section
+	{
+		int64 key;
+		int64 from = side_line_orders; /* this call has taken or passed the key's earlier rows */
+	};
+
+	LocalHash<Section> sections; /* created only if the side line has rows */
+	int16 priority;
+};
+
+/* These and the following functions raise. */
+void side_turns_begin(Take *take, SideTurns *side, int16 priority);
+void side_turns_end(SideTurns *side);
+
+/* Take a key's jobs from the side line, until the call has most. Without all, only those that go first this time. */
+void side_turns_take(Take *take, SideTurns *side, int64 key, int64 most, bool all);
+
+/* If a rate keeps keys from their turns, take their jobs of one priority from the side line. */
 void side_line_take(Take *take, int16 priority);
+
+/* If side_line_take has given up and the call has nothing to return, search with more patience. */
+void side_line_search(Take *take);
 
 } // namespace queen
 

@@ -44,7 +44,7 @@ take_of_priority(Take *take, int16 priority, int64 patience = 0)
 	DueRetries retries;
 
 	/* lots decide, so that neither the side line nor the keys can starve the other */
-	if (rates_count_jobs(take->queue) && (test_mode.is_on || pg_prng_bool(&pg_global_prng_state)))
+	if (rates_count_jobs(take->queue) && pg_prng_bool(&pg_global_prng_state))
 		side_line_take(take, priority);
 	if (is_done(take))
 		return 0;
@@ -171,6 +171,7 @@ take_in_order(Take *take)
 		take_passed_by(take);
 	take_by_priority(take);
 	take_past_rate(take);
+	side_line_search(take);
 	take_last_resort(take);
 	take_close(take);
 }

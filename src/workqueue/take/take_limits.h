@@ -4,7 +4,6 @@
 #ifndef QUEEN_WORKQUEUE_TAKE_TAKE_LIMITS_H
 #define QUEEN_WORKQUEUE_TAKE_TAKE_LIMITS_H
 
-#include "server/transactions/test_mode.h"
 #include "workqueue/take/side_line.h"
 #include "workqueue/take/take_state.h"
 
@@ -31,11 +30,13 @@ template <typename Ask>
 bool
 is_job_refused(Take *take, const MessageRow *row, Ask ask)
 {
-	take->admission.asker.ignores_rates = test_mode.is_on || job_is_past_rates(take->queue, row);
+	const bool call_ignores_rates = take->admission.asker.ignores_rates;
+
+	take->admission.asker.ignores_rates |= job_is_past_rates(take->queue, row);
 
 	const Refusal why = ask();
 
-	take->admission.asker.ignores_rates = test_mode.is_on;
+	take->admission.asker.ignores_rates = call_ignores_rates;
 	return is_refused(take, why);
 }
 
@@ -63,7 +64,7 @@ limits_admit(Take *take, const MessageRow *row)
 		return false;
 	/* the permit may be free because an earlier job of the key has just returned, which the scan has missed */
 	if (!take->admission.limited || take->turns == nullptr || row->in_flight || row->key_hash == 0 ||
-		!key_rotation_is_stale(take->turns, row->order))
+		row->order >= side_line_orders || !key_rotation_is_stale(take->turns, row->order))
 		return true;
 	admission_end(&take->admission, 0, 0);
 	return false;

@@ -50,6 +50,7 @@ struct Take
 	bool at_limit;	/* of the whole queue */
 	bool past_rate; /* the queue's rate is used up, and the call goes on for the jobs that it does not count */
 	int set_aside;	/* due jobs that were lined up after a refusal */
+	int side_vain;	/* rows of the side line that its scans could not deliver */
 	MemoryContext per_row;
 	KeyRotation *rotation;			 /* while retries are collected for it */
 	KeyRotation *turns;				 /* while its keys take turns */

@@ -47,7 +47,9 @@ turns_take(Take *take, KeyRotation *rotation, const DueRetries *retries)
 {
 	const ledger::Turn &turn = rotation->turn;
 	bool keyless = true; /* there may be some */
+	SideTurns side;
 
+	side_turns_begin(take, &side, rotation->any.key.priority);
 	take->turns = rotation;
 	while (!is_done(take) && key_rotation_next(rotation))
 	{
@@ -56,6 +58,7 @@ turns_take(Take *take, KeyRotation *rotation, const DueRetries *retries)
 		const int64 most = others_wait ? before + take->turn_length : take->max_messages;
 		const auto may_go_on = [&] { return !is_done(take) && take->taken.count < most; };
 		const bool refused = limits_refuse(take, turn.key);
+		const bool at_rate = refused && only_new_jobs_are_refused(take);
 		MarkedScan of_key = {rotation->any.key, false, {}, turn.from};
 		int64 left;
 
@@ -63,8 +66,14 @@ turns_take(Take *take, KeyRotation *rotation, const DueRetries *retries)
 		/* the key has no mark that would skip what this call has taken */
 		if (rotation->looked_up && before > 0)
 			CommandCounterIncrement();
-		left = of_key.from =
-			retries_take_turn(take, retries, rotation, most, refused && !only_new_jobs_are_refused(take));
+		/* from a mark in the side line, the key's own scan gets there at once */
+		if (at_rate || (!refused && turn.from < side_line_orders))
+			side_turns_take(take, &side, turn.key, most, false);
+		left = of_key.from = take->taken.count == most
+								 ? turn.from
+								 : retries_take_turn(take, retries, rotation, most, refused && !at_rate);
+		if (at_rate && may_go_on())
+			side_turns_take(take, &side, turn.key, most, true);
 		if (may_go_on() && key_rotation_walk(rotation))
 			left = of_key.from = take_on_walk(take, &rotation->walk, turn.key, most);
 		if (turn.key != ledger::no_key && left != core::mark_nothing && !refused && may_go_on())
@@ -77,6 +86,7 @@ turns_take(Take *take, KeyRotation *rotation, const DueRetries *retries)
 		key_rotation_end(rotation, take->taken.count > before, left, refused && !take->at_limit);
 	}
 	take->turns = nullptr;
+	side_turns_end(&side);
 }
 
 void
