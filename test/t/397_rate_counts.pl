@@ -211,14 +211,25 @@ take('busy');
 cmp_ok(rows_read('busy'), '<', 400, 'nor at the rate');
 ok(finds_free_keys(0, 2, 4, 6, 8), 'where it finds the one key that is free');
 configure('busy', '"rate_limit": "off", "rate_limit_per_key": 1');
-add('busy', 5000, 5001, "'spent'");
-take('busy');
-each_held('busy', 'complete(id, receipt)', 'n = 5000');
-take('busy');
+
+sub spend_rates
+{
+	my ($first, $keys) = @_;
+
+	add('busy', $first, $first + 2 * $keys - 1, "(n / 2)::text");
+	take('busy');
+	each_held('busy', 'complete(id, receipt)', "n >= $first");
+	take('busy');
+}
+
+spend_rates(4000, 1);
+cmp_ok(rows_read('busy'), '<', 400, 'a key that waits for its rate does not make calls read the others');
+ok(finds_free_keys(20, 22, 24), 'nor miss one');
+spend_rates(4100, 150);
 configure('busy', '"rate_limit": 1');
 add('busy', 5002, 5002, 'NULL');
 take('busy');
-ok(finds_free_keys(10, 12, 14, 16, 18), 'also while another key waits for its rate');
+ok(finds_free_keys(10, 12, 14, 16, 18), 'a call also finds it while many keys wait for their rates');
 
 check_log($node);
 done_testing();

@@ -562,6 +562,9 @@ void park(Ledger &ledger, Scope &scope, int lane, const Asker &asker, Int key, N
 /* When time alone wakes a parked key, as it does each that waits for its rate; or never. */
 Micros next_due_key(const Ledger &ledger, const Scope &scope) noexcept;
 
+/* The least such key after this one, or no_key. If there are too many to tell, simply the next key. */
+Int timed_key_after(const Ledger &ledger, const Scope &scope, Int after) noexcept;
+
 /* Report that a message has become visible, or visible again. */
 void tell(Ledger &ledger, Scope &scope, int lane, Int key, Int order) noexcept;
 

@@ -281,6 +281,20 @@ next_due_key(const Ledger &ledger, const Scope &scope) noexcept
 	return next;
 }
 
+Int
+timed_key_after(const Ledger &ledger, const Scope &scope, Int after) noexcept
+{
+	constexpr int max_alarms = 100;
+	Int least = no_key;
+	int seen = 0;
+
+	for (const Entry *alarm = entry_from(ledger, scope, kind_alarm); alarm != nullptr && seen <= max_alarms;
+		 alarm = entry_from(ledger, scope, kind_alarm, alarm->key.major, alarm->key.minor + 1), seen++)
+		if (alarm->key.minor > after && (least == no_key || alarm->key.minor < least))
+			least = alarm->key.minor;
+	return seen > max_alarms || has_sleepers(scope) ? after + 1 : least;
+}
+
 void
 wake_due_keys(Ledger &ledger, Scope &scope, Now now) noexcept
 {

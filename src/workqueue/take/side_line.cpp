@@ -97,8 +97,8 @@ rates_prevent_turns(const Take *take)
 }
 
 /*
- * The key has refused a job. Park it, and return the section of the next key that is not parked. Returns mark_bottom if
- * that tells nothing: keys may be parked for their rates, or the ledger may not know all rows.
+ * The key has refused a job. Park it, and return the section of the next key that is not parked, or only for its rate.
+ * Returns mark_bottom if the ledger may not know all rows.
  */
 int64
 park_and_skip(const Take *take, const MarkedScan *marked, int64 key)
@@ -111,14 +111,18 @@ park_and_skip(const Take *take, const MarkedScan *marked, int64 key)
 	if (!marked_scan_follows_mark(marked))
 		return order;
 	find_scope(take->admission.scope, [&](ledger::Ledger &data, ledger::Scope &scope) {
-		if (scope.log_id != marked->key.log_id || may_have_keys_at_rate(&take->admission, data, scope))
+		if (scope.log_id != marked->key.log_id)
 			return;
 		ledger::park(data, scope, lane, asker, key, ledger_now());
 
 		const ledger::Turn turn = ledger::next_turn(data, scope, lane, key);
-		const int64 next = turn.gap_first != ledger::no_key ? turn.gap_first : turn.key;
+		const bool has_timed = may_have_keys_at_rate(&take->admission, data, scope);
+		const int64 timed = has_timed ? ledger::timed_key_after(data, scope, key) : ledger::no_key;
 
-		order = next != ledger::no_key ? section_of_key(next) : core::mark_nothing;
+		order = core::mark_nothing;
+		for (const int64 next : {(int64) turn.gap_first, (int64) turn.key, timed})
+			if (next != ledger::no_key)
+				order = Min(order, section_of_key(next));
 	});
 	return order;
 }
