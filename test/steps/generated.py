@@ -76,7 +76,8 @@ class Play:
             self.expect("what the run has seen", runs[-1]["seen"], turn.seen)
         self.expect("the work that was done", sorted(name for run in runs for name in run["ran"]),
                     sorted(name for name, answers in turn.answers.items() for _ in answers))
-        self.expect("the job's state", state, turn.state)
+        if state not in turn.state.split(" or "):
+            self.expect("the job's state", state, turn.state)
         if turn.error not in (error or ""):
             self.expect("the dead letter's error", error, turn.error)
 

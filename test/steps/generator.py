@@ -70,5 +70,5 @@ class Generator:
         return self.named("try", body=[block], cleanup=self.branch(depth)) if self.chance(0.8) else block
 
     def cleanup(self, depth: int) -> Statement:
-        """In a block, this compensates without leaving that."""
+        """In a block, this is a slip: the cancellation skips the cleanup, too."""
         return self.named("try", body=self.statements(depth, 1, 2), cleanup=self.branch(depth))

@@ -58,6 +58,8 @@ class Model:
         self.blocks = 0
         self.has_asked = False                  # for cleanup
         self.is_cancelled = self.has_met_cancellation = False
+        self.skipped = ""                       # a step in a block that may have been meant as the cleanup
+        self.is_skip_unsure = False             # concurrent branches have met the cancellation
         self.last_work: dict[str, Any] | None = None    # its answer, if it could cancel the job in this turn
         self.other_way = ""                     # the error of a replay that cannot see what this run saw
         try:
@@ -65,6 +67,9 @@ class Model:
                 self.run(handler)
             except (Return, Cancelled):
                 pass
+            if self.skipped:
+                self.end("dead or cancelled" if self.is_skip_unsure else "dead", "" if self.is_skip_unsure else
+                         f'step "{self.skipped}" is inside a cancellable block, so the cancellation has skipped it')
             self.may_have_been_cancelled()
             self.end("cancelled" if self.has_met_cancellation else "completed")
         except End:
@@ -142,8 +147,11 @@ class Model:
         self.turn.events.append(("run",))
 
     def see(self, *what: object) -> None:
-        self.seen.append(list(what))
         self.is_gate_open = False
+        self.note(*what)
+
+    def note(self, *what: object) -> None:
+        self.seen.append(list(what))
         if self.chance(self.stops):
             self.stop()
 
@@ -159,10 +167,6 @@ class Model:
 
     # ---- steps ----
 
-    @property
-    def is_cancellable(self) -> bool:
-        return self.blocks > 0 and not self.has_met_cancellation
-
     def may_have_been_cancelled(self) -> None:
         """The work of the last step cancels the job, as anybody could while that runs.
 
@@ -172,15 +176,25 @@ class Model:
             self.last_work["cancels"] = self.is_cancelled = True
         self.last_work = None
 
-    def begin(self) -> None:
-        """A new step or an unfinished wait."""
+    def come_to_call(self) -> None:
         self.is_failure_unsaved = False
-        if self.is_cancellable:
-            self.has_asked = True
-            self.may_have_been_cancelled()
-            if self.is_cancelled:
-                self.has_met_cancellation = True
-                raise Cancelled
+        self.has_asked |= self.blocks > 0
+        if not self.blocks:
+            self.skipped = ""
+
+    def begin(self, step: str = "") -> None:
+        """A new step or an unfinished wait."""
+        self.come_to_call()
+        if not self.blocks:
+            return
+        self.may_have_been_cancelled()
+        if self.is_cancelled:
+            if step and self.has_met_cancellation and not self.lacks("a worker"):
+                self.skipped = self.skipped or step     # the server does not learn of this call
+            else:
+                self.is_gate_open = False
+            self.has_met_cancellation = True
+            raise Cancelled
 
     def answer(self, name: str, **answer: object) -> None:
         self.turn.answers.setdefault(name, []).append(answer)
@@ -227,19 +241,19 @@ class Model:
         self.is_gate_open &= self.rolls_back or not follows_failure     # a saved failure names the next call
         fails = self.chance(0.8 if step["branches"] else 0.05 if step["attempts"] else 0)
         if step["attempts"]:
-            self.begin()
+            self.begin(name)
             if self.rolls_back:
                 self.run_again()    # to commit the step's limit
             for _ in range(step["attempts"] - 1 if fails else self.random.randrange(step["attempts"])):
                 self.fail_attempt(name, DECLINED)
-                self.begin()
+                self.begin(name)
             self.failed_attempts = 0    # they were the step's own
         elif not step["catches_cancelled"]:
-            self.begin()
+            self.begin(name)
             self.have_trouble(step, follows_failure)
         for _ in range(step["tries"]):
             try:
-                self.begin()
+                self.begin(name)
             except Cancelled:
                 if not step["catches_cancelled"]:
                     raise
@@ -258,7 +272,11 @@ class Model:
 
     def compensate(self, step: Statement, status: int | None) -> None:
         self.seen.append([step["name"], "failed", "402" if status == DECLINED else "other"])
-        self.is_failure_unsaved, self.is_gate_open = status is not None, False
+        if status:
+            self.is_failure_unsaved, self.is_gate_open = True, False
+        if step["attempts"] and not (step["hidden"] or self.rolls_back) and self.chance(self.stops / 2):
+            self.is_failure_unsaved = False     # a last attempt's failure is saved at a postponement, too
+            self.stop()
         way, other = step["branches"]["402"], step["branches"]["other"]
         if status == DECLINED and step["hidden"] and not (self.other_way or self.turn.corrected):
             instead = f'"{other[0]["name"]}"' if "name" in other[0] else "its end"
@@ -276,16 +294,20 @@ class Model:
         return values
 
     def op_side_by_side(self, statement: Statement) -> None:
-        self.begin()
+        try:
+            self.begin(statement["names"][0])
+        except Cancelled:
+            self.is_skip_unsure |= not self.lacks("steps side by side")
+            raise
         self.see(*self.do_or_replace(statement["names"]))
 
     def op_nested(self, outer: Statement) -> None:
-        self.begin()
+        self.begin(outer["name"])
         values = self.do_or_replace(outer["names"])
         self.is_gate_open &= self.rolls_back
         if self.failed_attempts + 1 < ATTEMPTS and self.chance(0.4):
             self.fail_attempt(outer["name"], None)
-            self.begin()
+            self.begin(outer["name"])
         self.see(outer["name"], [values, self.succeed(outer["name"])])
 
     # ---- waits ----
@@ -297,7 +319,7 @@ class Model:
             self.is_gate_open = False
             while True:
                 self.rest("waiting")
-                if self.may_cancel() and self.is_cancellable:
+                if self.may_cancel() and self.blocks:
                     self.begin()
                 if not (self.turn.events or self.chance(self.stops / 3)):
                     return
@@ -322,8 +344,7 @@ class Model:
             answer = "kept" if name in self.early else "signalled"
             self.early[name] = self.random.choice(turns)
             self.turns[self.early[name]].events.append(("signal", name, value, answer))
-            self.is_failure_unsaved = False
-            self.has_asked |= self.is_cancellable
+            self.come_to_call()
             return self.see(name, value)
         try:
             self.wait()
@@ -369,7 +390,7 @@ class Model:
         try:
             self.run(statement["body"])
         except Cancelled:
-            self.see(statement["name"], "cancelled")
+            self.note(statement["name"], "cancelled")
             self.run(statement["cleanup"])
 
     def op_return(self, statement: Statement) -> None:

@@ -1,15 +1,13 @@
 -- Runs a generated handler. Each function takes the state of the run, and returns it changed.
 CREATE TYPE run AS (
     job queen.delivery, world jsonb, seen jsonb, ran text[], waits text[],
-    blocks integer, has_met_cancellation boolean, has_reported boolean,
+    blocks integer, has_reported boolean,
     leaving text    -- 'return' or 'cancelled'; an exception would undo the steps
 );
 
 CREATE FUNCTION report(r run) RETURNS text
 RETURN CASE WHEN NOT r.has_reported THEN
     report_run((r).job.message ->> 0, jsonb_build_object('turn', r.world -> 'turn', 'seen', r.seen, 'ran', r.ran)::text) END;
-
-CREATE FUNCTION is_cancellable(r run) RETURNS boolean RETURN r.blocks > 0 AND NOT r.has_met_cancellation;
 
 CREATE FUNCTION see(INOUT r run, what jsonb) LANGUAGE plpgsql AS $$
 BEGIN
@@ -24,7 +22,6 @@ END $$;
 CREATE FUNCTION heed(INOUT r run, outcome text) LANGUAGE plpgsql AS $$
 BEGIN
     r.leaving := CASE WHEN outcome IN ('waiting', 'lost') THEN 'return' WHEN outcome = 'cancelled' THEN outcome END;
-    r.has_met_cancellation := r.has_met_cancellation OR outcome = 'cancelled';
 END $$;
 
 -- The status is in the name of the error's constraint or, if it is hidden, only in a variable.
@@ -33,7 +30,7 @@ DECLARE
     job queen.delivery := r.job;
     name text := it ->> 'name';
     answer jsonb := coalesce(r.world -> 'answers' -> name -> cardinality(array_positions(r.ran, name)), '{"value": "unexpected"}');
-    options jsonb := jsonb_strip_nulls(jsonb_build_object('cancellable', nullif(is_cancellable(r), false), 'max_attempts', it -> 'attempts'));
+    options jsonb := jsonb_strip_nulls(jsonb_build_object('cancellable', nullif(r.blocks > 0, false), 'max_attempts', it -> 'attempts'));
     begun text := CASE WHEN options <> '{}' THEN queen.begin_step(job.message_id, job.receipt, name, options) END;
     is_new boolean;
 BEGIN
@@ -110,7 +107,7 @@ DECLARE
     answer jsonb := r.world -> 'answers' -> name -> 0;
     done record;
 BEGIN
-    IF is_cancellable(r) THEN r := heed(r, queen.begin_step(job.message_id, job.receipt, name, '{"cancellable": true}')); END IF;
+    IF r.blocks > 0 THEN r := heed(r, queen.begin_step(job.message_id, job.receipt, name, '{"cancellable": true}')); END IF;
     IF r.leaving IS NOT NULL THEN RETURN r; END IF;
     IF (queen.await_step(job.message_id, job.receipt, name, NULL, '{"wait": false}')).outcome = 'absent' THEN
         r.blocks := 0;
@@ -132,7 +129,7 @@ CREATE FUNCTION op_wait(r run, it jsonb) RETURNS run LANGUAGE plpgsql AS $$
 DECLARE
     job queen.delivery := r.job;
     name text := it ->> 'name';
-    options jsonb := CASE WHEN is_cancellable(r) THEN '{"cancellable": true}' ELSE '{}' END;
+    options jsonb := CASE WHEN r.blocks > 0 THEN '{"cancellable": true}' ELSE '{}' END;
     answer record;
 BEGIN
     IF it ->> 'op' = 'children' THEN
@@ -186,7 +183,7 @@ CREATE FUNCTION handlers.generated(job queen.delivery) RETURNS void LANGUAGE plp
 DECLARE
     world jsonb := world_of(job.message ->> 0);
 BEGIN
-    PERFORM report(interpret((job, world, '[]', '{}', '{}', 0, false, false, NULL)::run, world -> 'handler'));
+    PERFORM report(interpret((job, world, '[]', '{}', '{}', 0, false, NULL)::run, world -> 'handler'));
 END $$;
 
 SELECT queen.declare_handler('generated', 'handlers.generated(queen.delivery)', options => '{"role": "worker"}');
