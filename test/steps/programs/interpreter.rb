@@ -2,7 +2,12 @@
 
 # Like an HTTP client's error. No library can save a lambda.
 class Declined < StandardError
-  Response = Struct.new(:status)
+  Response = Class.new do
+    attr_reader :status
+
+    def initialize(status) = @status = status
+  end
+
   attr_reader :response, :ask_status
 
   def initialize(status)
