@@ -53,6 +53,7 @@ class Model:
         self.early: dict[str, int] = {}         # the first turn in which a signal of that name is for the next wait
         self.failed_attempts = 0
         self.in_run: set[str] = set()           # the steps whose work this run has done
+        self.limited, self.attempts_left = "", 0    # the last step with its own attempts
         self.is_failure_unsaved = False
         self.is_gate_open = False               # the server knows of no call after the last gate
         self.blocks = 0
@@ -208,11 +209,23 @@ class Model:
             self.failed_attempts = 0
         return value
 
+    def can_have_outage(self) -> bool:
+        """After a rollback, a last attempt's failure is saved without a way, which a replay is then free to choose."""
+        return self.failed_attempts + 1 < ATTEMPTS and not (
+            self.rolls_back and self.other_way and self.limited in self.in_run)
+
     def fail_attempt(self, name: str, status: int | None) -> None:
         self.answer(name, error=status or "outage")
         if not self.rolls_back:
             return self.resume("retrying")
         self.turn.may_repeat = status is None
+        if status is None and self.limited in self.in_run:
+            self.turn.may_repeat = False
+            if self.limited not in self.bookings:
+                self.in_run.remove(self.limited)    # the server saves its last failure after the rollback
+            elif not self.attempts_left:
+                self.end("dead", "an outage")
+            self.attempts_left -= 1
         self.in_run.remove(name)
         undone = {step: answers for step, answers in self.turn.answers.items() if step in self.in_run}
         self.resume("retrying", may_cancel=status is not None)  # a step with its own attempts begins a run
@@ -221,7 +234,7 @@ class Model:
     def have_trouble(self, step: Statement, follows_failure: bool) -> None:
         """The run may end before the step or its failure is saved, and so the step runs again."""
         name, trouble = step["name"], self.random.choice(["outage", "postponement", "stop", None, None, None, None])
-        if trouble == "outage" and self.failed_attempts + 1 < ATTEMPTS:
+        if trouble == "outage" and self.can_have_outage():
             self.fail_attempt(name, None)
         elif trouble == "postponement" and not self.rolls_back:
             self.answer(name, error="postponement")
@@ -244,7 +257,9 @@ class Model:
             self.begin(name)
             if self.rolls_back:
                 self.run_again()    # to commit the step's limit
-            for _ in range(step["attempts"] - 1 if fails else self.random.randrange(step["attempts"])):
+            failures = step["attempts"] - 1 if fails else self.random.randrange(step["attempts"])
+            self.limited, self.attempts_left = name, step["attempts"] - failures - 1
+            for _ in range(failures):
                 self.fail_attempt(name, DECLINED)
                 self.begin(name)
             self.failed_attempts = 0    # they were the step's own
@@ -305,7 +320,7 @@ class Model:
         self.begin(outer["name"])
         values = self.do_or_replace(outer["names"])
         self.is_gate_open &= self.rolls_back
-        if self.failed_attempts + 1 < ATTEMPTS and self.chance(0.4):
+        if self.can_have_outage() and self.chance(0.4):
             self.fail_attempt(outer["name"], None)
             self.begin(outer["name"])
         self.see(outer["name"], [values, self.succeed(outer["name"])])
