@@ -194,6 +194,7 @@ class Model:
                 self.skipped = self.skipped or step     # the server does not learn of this call
             else:
                 self.is_gate_open = False
+            self.late = [event for event in self.late if event[0] == "signal"]     # its children are cancelled
             self.has_met_cancellation = True
             raise Cancelled
 
