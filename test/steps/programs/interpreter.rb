@@ -1,13 +1,14 @@
 # frozen_string_literal: true
 
-# Like an HTTP client's error. No library can save a lambda.
+# Like an HTTP client's response.
+class Response
+  attr_reader :status
+
+  def initialize(status) = @status = status
+end
+
+# Like its error. No library can save a lambda.
 class Declined < StandardError
-  Response = Class.new do
-    attr_reader :status
-
-    def initialize(status) = @status = status
-  end
-
   attr_reader :response, :ask_status
 
   def initialize(status)
