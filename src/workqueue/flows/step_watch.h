@@ -172,7 +172,7 @@ void step_watch_limit(const JobRef &job, const char *step, const StepLimits &lim
 /* Returns whether the job has asked to compensate, now or earlier in the call. */
 bool step_watch_compensates(const pg_uuid_t *id, bool asks);
 
-/* Whoever cancels a job cannot see its new request yet, and would have the call stopped. */
+/* A cancellation cannot see the job's new request yet, and would have the call stopped. */
 void step_watch_ignore_cancellations();
 
 /* The number of the step's next failure, and counting a cancellation as that. */
