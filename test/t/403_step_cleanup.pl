@@ -236,6 +236,18 @@ run('defiant', sprintf($limited, '{"max_attempts": 1, "time_limit": "10 ms"}', '
 like(dead('defiant'), qr/^\|1\|step "call" has exceeded its time limit/, 'which the function cannot catch');
 $id = run('beyond', sprintf($limited, '{"max_attempts": 1}', "RAISE 'busy'") . q{PERFORM 1 / (nextval('calls') - 2);});
 is(ends_as('beyond', $id, 'completed'), 'gave up after 2', "an error after the step's last attempt is retried without the step");
+close_gate();
+$id = run('withdrawn', q{
+	it := begins(job, 'charge', '{"cancellable": true, "max_attempts": 2}');
+	IF it = 'begun' THEN
+		PERFORM pg_advisory_xact_lock_shared(1);
+		RAISE 'busy';
+	ELSIF it = 'cancelled' THEN CALL note(job, (1 / (nextval('calls') - 1))::text);
+	END IF;});
+at_gate();
+cancel('withdrawn', $id);
+open_gate();
+is(ends_as('withdrawn', $id, 'cancelled'), '1', "the cleanup has the job's attempts, not what the cancelled step has left");
 run('unsaved', q{IF begins(job, 'a', '{"max_attempts": 1}') <> 'waiting' THEN PERFORM begins(job, 'b', '{"max_attempts": 1}'); END IF;});
 like(dead('unsaved'), qr/step "a" has attempts of its own, but was not saved/, 'two steps that are never saved do not loop');
 $id = run('leisurely', q{

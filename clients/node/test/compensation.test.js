@@ -254,6 +254,20 @@ test('hadPassed is true only before the furthest call of the old code, and stays
   });
 });
 
+test('a job that has only read an early signal had passed the lines before it', () => {
+  const seen = [];
+  let runs = 0;
+  return simulate(async (job) => {
+    if (++runs > 1) seen.push(await job.hadPassed('fraud'));
+    await job.waitForSignal('approval');
+    if (runs === 1) job.retry(0);
+  }, async ({ run, signal }) => {
+    await signal('approval');
+    await run();
+    assert.deepEqual(seen, [true]);
+  });
+});
+
 test('a new job had passed nothing, and a wait does not hold up the branch that asks', () => {
   const ran = [];
   return simulate((job) => Promise.all([

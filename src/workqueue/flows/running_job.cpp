@@ -110,6 +110,7 @@ running_job_begin_compensation(RunningJob *running)
 	job_news_append({NewsTopic::job_cancelled, running->job});
 	if ((row.flow & flow_is_compensating) != 0)
 		return;
+	step_watch_note_cancellation(running->job);
 	row.flow |= flow_is_compensating;
 	(void) job_restart_attempts(&row, row.attempts - 1);
 	compensation_mark(&row, row.attempts - 1);
@@ -130,7 +131,10 @@ running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew
 void
 running_job_end_limit(RunningJob *running)
 {
-	if (MessageRow row = running->reader.row; job_restart_attempts(&row, row.attempts - 1))
+	MessageRow row = running->reader.row;
+
+	if (job_header_count(message_row_headers(&row), step_attempts_header) != 0 &&
+		job_restart_attempts(&row, row.attempts - 1))
 		replace_row(running, &row);
 }
 

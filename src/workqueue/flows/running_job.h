@@ -36,7 +36,7 @@ void running_job_begin_compensation(RunningJob *running);
  */
 bool running_job_limit_attempts(RunningJob *running, int32 max_attempts, bool is_anew);
 
-/* That step has failed for good, so the job has its own attempts again. */
+/* That step has failed for good or was cancelled, so the job has its own attempts again. */
 void running_job_end_limit(RunningJob *running);
 
 /* The locked job has steps now. Unlike the next function, this leaves the reader fit for further calls. */

@@ -342,12 +342,13 @@ step_watch_keep(const StepWatch *watch, const ErrorData *error, const pg_uuid_t 
 	if (!compensates && !has_failure)
 		return;
 	receipt_reader_open(&running.reader);
-	if (running_job_lock(&running, compensates) && has_failure)
+	if (running_job_lock(&running, compensates) && (has_failure || (compensates && job->has_met_cancellation)))
 	{
 		StepWatch::Write failure = {
-			.job = step.job, .name = {step.step, step.failure, true}, .error = step.caught, .next = off_the_way};
+			.job = step.job, .name = {step.step, step.failure, true}, .error = step.caught, .next = step.next};
 
-		insert_failure(&failure);
+		if (has_failure)
+			insert_failure(&failure);
 		running_job_end_limit(&running);
 	}
 	receipt_reader_close(&running.reader);
@@ -443,6 +444,13 @@ step_watch_compensates(const pg_uuid_t *id, bool asks)
 }
 
 void
+step_watch_note_cancellation(const JobRef &job)
+{
+	if (current_watch != nullptr)
+		job_of(current_watch, job.id)->has_met_cancellation = true;
+}
+
+void
 step_watch_ignore_cancellations()
 {
 	if (current_watch != nullptr)
@@ -530,6 +538,7 @@ step_watch_go_on(RunningJob *running)
 		if (watch->counted.is(write.job, write.name.base))
 		{
 			watch->counted.caught = write.error;
+			watch->counted.next = write.next;
 			running_job_end_limit(running);
 		}
 		job->writes.items[kept++] = write;

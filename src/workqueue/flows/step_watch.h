@@ -71,7 +71,8 @@ struct StepWatch
 		LocalArray<Write> writes;
 		LocalArray<Raised> raised; /* since it last went on */
 		LocalArray<Seen> seen;
-		bool compensates; /* it has asked for that in this call */
+		bool compensates;		   /* it has asked for that in this call */
+		bool has_met_cancellation; /* likewise */
 	};
 
 	struct Step
@@ -90,6 +91,7 @@ struct StepWatch
 		bool is_last;
 		int32 failure;	   /* the number that its failure gets */
 		ErrorData *caught; /* by the function */
+		const char *next = off_the_way;
 
 		bool
 		is(const JobRef &of, const char *name) const
@@ -171,6 +173,8 @@ void step_watch_limit(const JobRef &job, const char *step, const StepLimits &lim
 
 /* Returns whether the job has asked to compensate, now or earlier in the call. */
 bool step_watch_compensates(const pg_uuid_t *id, bool asks);
+
+void step_watch_note_cancellation(const JobRef &job);
 
 /* A cancellation cannot see the job's new request yet, and would have the call stopped. */
 void step_watch_ignore_cancellations();

@@ -210,8 +210,9 @@ export class Steps {
         step = await this.journal.look(name, SIGNAL, place);
         // Only the next run learns in which order it and the waits beside it have ended.
         if (isWritten(step) && this.branches.hasRival(call)) throw this.unwind('requeue');
-        // This asks for cleanup, and returns at once.
-        if (isWritten(step) && call.isCancellable) await this.journal.look(name, SIGNAL, { ...own, wait: true });
+        // This asks for cleanup, or has the next run load the steps. It returns at once.
+        const leavesMark = call.isCancellable ?? !this.lease.taken.has_steps;
+        if (isWritten(step) && leavesMark) await this.journal.look(name, SIGNAL, { ...own, wait: true });
       }
       if (!hasEnded(name, step)) {
         this.checkWait(name);

@@ -38,16 +38,6 @@ def history(q):
     q.create(keep_finished="1 day", retry_delay="1 hour", visibility_timeout="1 hour")
 
 
-@pytest.fixture(params=["worker", "run_jobs"])
-def play(request, db, jobs, drain):
-    """Returns a function that runs what is ready."""
-    if request.param == "worker":
-        yield drain
-    else:
-        with db.transaction(force_rollback=True):
-            yield lambda: run_jobs(db, jobs, raise_errors=False)
-
-
 @pytest.fixture
 def step_calls(monkeypatch):
     calls, run = [], pg_queen._worker.step_pool.StepPool._run
