@@ -166,9 +166,10 @@ add_saved_names(Jsonb *failure)
 void
 raise_if_decided(StepWatch *watch, const StepWatch::Job *job)
 {
-	for (const StepWatch::Write &write : job != nullptr ? undone(job->writes) : std::span<StepWatch::Write>())
-		if (watch->retried == nullptr && write.is_retried)
-			watch->retried = error_of(job, write);
+	if (job != nullptr)
+		for (const StepWatch::Write &write : undone(job->writes))
+			if (watch->retried == nullptr && write.is_retried)
+				watch->retried = error_of(job, write);
 	if (watch->strayed != nullptr)
 		ereport(
 			ERROR,
