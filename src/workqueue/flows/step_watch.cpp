@@ -92,9 +92,11 @@ copy_raised_error(void *arg)
 		for (const StepWatch::Write &write : gone)
 			if (!write.name.is_failure && watch->counted.is(write.job, write.name.base))
 				watch->counted.caught = error_of(job, write);
-		if (standing > 0 && error == nullptr)
+		if (standing == 0)
+			return;
+		if (error == nullptr)
 			error = CopyErrorData();
-		if (standing == 0 || error->elevel != ERROR)
+		if (error->elevel != ERROR)
 			return;
 		if (job->raised.count > 0 && job->raised.end()[-1].writes == standing)
 			job->raised.count--;
