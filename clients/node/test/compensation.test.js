@@ -264,6 +264,7 @@ test('a job that has only read an early signal had passed the lines before it', 
   }, async ({ run, signal }) => {
     await signal('approval');
     await run();
+    assert.equal((await run({ scheduled: true })).outcome, 'completed');
     assert.deepEqual(seen, [true]);
   });
 });
