@@ -37,7 +37,7 @@ COMMENT ON FUNCTION queen.stat_history(text, text, text, interval, timestamptz, 
 
 Each row covers so many "minutes": one within the last hour, 15 within a day, 60 within a week, and beyond that a day (in UTC). The other arguments and columns are those of queen.throughput; a type has no "added", "delivered" or backlog. wait_mean, run_mean and run_max are the seconds that jobs have waited, and that completed ones have run. Before the first record, all is null.';
 
--- It also has a row for each group that has lost messages to retention: src/upkeep/losses.h.
+-- It also holds the causes of problems that no other table shows: see src/upkeep/losses.h and src/capture/notes.h.
 CREATE TABLE queen.dismissals (
 	queue_id        bigint      NOT NULL,
 	problem         bigint      NOT NULL,               -- a hash of its code, and of the names that it is about

@@ -4,7 +4,7 @@
 #ifndef QUEEN_ADMIN_DEAD_ORDER_H
 #define QUEEN_ADMIN_DEAD_ORDER_H
 
-#include "admin/cursor_moves.h"
+#include "log/pop/cursor_moves.h"
 #include "log/catalog/partitions.h"
 #include "log/segments/replay.h"
 #include "message/dead_letters.h"

@@ -280,7 +280,7 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 	if (found || waiting > 0)
 		audit_queue("dropped", name);
 	for (const Capture &capture : captures_all())
-		if (capture.is_into(name))
+		if (capture.is_into(setting_tenant(), name_to_cstring(name)))
 			ereport(WARNING,
 					(errcode(ERRCODE_WARNING),
 					 errmsg("table \"%s\" is still captured into queue \"%s\"", get_rel_name(capture.source),

@@ -3,7 +3,7 @@
  *
  * Raises. Locks the cursors that it changes, without waiting. Works at every isolation level.
  */
-#include "admin/cursor_moves.h"
+#include "log/pop/cursor_moves.h"
 #include "hotlist/xact_notes.h"
 #include "log/catalog/partition_walk.h"
 #include "message/failed_deliveries.h"

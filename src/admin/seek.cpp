@@ -4,7 +4,7 @@
  * Raises. Waits for redrives of the queue. Then waits for and locks the group's cursors in partition order, and after each one may briefly take the
  * partition's seek lock. Works at every isolation level.
  */
-#include "admin/cursor_moves.h"
+#include "log/pop/cursor_moves.h"
 #include "admin/seek_retention.h"
 #include "log/catalog/partition_walk.h"
 #include "log/segments/ends_walk.h"

@@ -3,7 +3,7 @@
  *
  * Raises. Waits for and locks the group's cursor in the partition. Works at every isolation level.
  */
-#include "admin/cursor_moves.h"
+#include "log/pop/cursor_moves.h"
 #include "log/catalog/partitions.h"
 #include "log/pop/bury.h"
 #include "log/segments/replay.h"

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "bgworker/process.h"
+#include "capture/resend.h"
 #include "consumer/roster.h"
 #include "consumer/work_notify.h"
 #include "consumer/worker_leases.h"
@@ -253,6 +254,7 @@ constexpr Task keeper_tasks[] = {
 	{"throughput", TaskNeeds::tables, false, nullptr, sample_throughput},
 	{"leases", TaskNeeds::tables, false, roster_take_news, worker_leases_sweep},
 	{"handlers", TaskNeeds::tables, false, handlers_have_orphans, handlers_sweep_orphans},
+	{"captures", TaskNeeds::tables, false, resend_has_news, resend_step},
 	{"space", TaskNeeds::tables, false, compactor_has_news, compactor_plan},
 	{"clock", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(deadlines_follow_clock()); }},
 };

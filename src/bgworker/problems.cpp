@@ -10,6 +10,7 @@
 #include "bgworker/registry.h"
 #include "bgworker/shortages.h"
 #include "bgworker/status.h"
+#include "monitor/capture_problems.h"
 #include "monitor/cron_problems.h"
 #include "monitor/database_problems.h"
 #include "monitor/flow_problems.h"
@@ -175,6 +176,7 @@ add_queues(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const QueueRow &onl
 	handler_problems_find(fcinfo, tenant, is_one ? &only : nullptr, problems);
 	flow_problems_find(fcinfo, tenant, only.queue_id, problems);
 	loss_problems_find(fcinfo, tenant, only.queue_id, problems);
+	capture_problems_find(fcinfo, is_one ? &only.tenant : tenant, is_one ? only.name : nullptr, problems);
 	cron_problems_find(fcinfo, is_one ? &only.tenant : tenant, is_one ? only.name : nullptr, problems);
 	type_problems_find(fcinfo, tenant, only.queue_id, problems);
 

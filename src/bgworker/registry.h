@@ -22,7 +22,7 @@ enum class WorkerState : int
 	leaving,
 };
 
-inline constexpr int max_tasks = 17;
+inline constexpr int max_tasks = 18;
 
 /* Statistics of a task since its process started. Timestamps are 0 if there is none. */
 struct TaskRecord

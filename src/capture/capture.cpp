@@ -1,5 +1,5 @@
 /*
- * capture.cpp: reading, storing and checking captures. See capture.h.
+ * capture.cpp: reading and storing captures. See capture.h.
  *
  * Raises. Locks: those of CREATE TRIGGER and DROP TRIGGER when it writes. Runs in backends.
  */
@@ -8,7 +8,6 @@
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
-#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen
@@ -42,6 +41,62 @@ each_trigger(Oid index, AttrNumber column, Oid value, Visit visit, Snapshot snap
 	table_close(triggers, AccessShareLock);
 }
 
+LocalArray<ColumnAlias>
+aliases_option(Jsonb *given)
+{
+	LocalArray<ColumnAlias> aliases = {};
+	bool is_valid = given == nullptr || JB_ROOT_IS_OBJECT(given);
+
+	if (given != nullptr && is_valid)
+		jsonb_each_member(given, [&](const char *old_name, JsonbValue *value) {
+			is_valid &= value->type == jbvString && old_name[0] != '\0' && strlen(old_name) < NAMEDATALEN;
+			if (is_valid)
+				aliases.append({old_name, pnstrdup(value->val.string.val, (Size) value->val.string.len)});
+		});
+	if (!is_valid)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("invalid value for option \"renamed\": %s", json_excerpt(given)),
+						errhint("Give an object that maps former names of columns to their present ones.")));
+	return aliases;
+}
+
+void
+read_options(Capture *capture, Jsonb *options, bool is_stored)
+{
+	static constexpr JsonField fields[] = {{"operations", JSONBOID, true},
+										   {"columns", JSONBOID, true},
+										   {"where", TEXTOID, true},
+										   {"key", JSONBOID},
+										   {"partition_by", JSONBOID},
+										   {"partitions", INT4OID},
+										   {"old", BOOLOID},
+										   {"truncate_event", BOOLOID},
+										   {"actor", TEXTOID},
+										   {"renamed", JSONBOID},
+										   {"former_names", JSONBOID}};
+	NullableDatum values[lengthof(fields)];
+	auto &[operations, columns, where, key, partition_by, partitions, old, truncate_event, actor, renamed,
+		   former_names] = values;
+
+	former_names = {0, true};
+	json_object_read(options, "options", std::span(fields).first(lengthof(fields) - !is_stored), values, "option");
+	capture->operations = names_option(operations, "operations");
+	for (const char *operation : capture->operations)
+		(void) json_option_choice({CStringGetTextDatum(operation), false}, "operations",
+								  {"insert", "update", "delete", "truncate"});
+	capture->columns = names_option(columns, "columns");
+	capture->where = where.isnull ? nullptr : TextDatumGetCString(where.value);
+	capture->key = names_option(key, "key");
+	if (!partition_by.isnull)
+		capture->partition_by = names_option(partition_by, "partition_by");
+	capture->partitions = json_option_count(partitions, "partitions", max_capture_partitions, capture->partitions);
+	capture->old = json_option_flag(old);
+	capture->truncate_event = json_option_flag(truncate_event);
+	capture->actor = actor.isnull ? nullptr : name_to_cstring(json_field_name(actor, "actor"));
+	capture->renamed = aliases_option(json_field_jsonb(renamed));
+	capture->former_names = names_option(former_names, "former_names");
+}
+
 /* The arguments are the queue, the options and the tenant. */
 Capture
 read_trigger(Form_pg_trigger row, HeapTuple tuple, TupleDesc descriptor)
@@ -52,9 +107,9 @@ read_trigger(Form_pg_trigger row, HeapTuple tuple, TupleDesc descriptor)
 	const char *options = row->tgnargs == 3 ? queue + strlen(queue) + 1 : nullptr;
 
 	if (options != nullptr && parse_tenant(options + strlen(options) + 1, &capture.tenant))
-		capture_read_options(&capture, DatumGetJsonbP(jsonb_parse(options)));
-	if (capture.partitions == 0 || capture.partition_by.count == 0 || row->tgdeferrable ||
-		!TRIGGER_FOR_AFTER(row->tgtype))
+		read_options(&capture, DatumGetJsonbP(jsonb_parse(options)), true);
+	if (capture.partitions == 0 || capture.partition_by.count == 0 || capture.former_names.count % 2 != 0 ||
+		row->tgdeferrable || !TRIGGER_FOR_AFTER(row->tgtype))
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 						errmsg("trigger \"%s\" is not a valid capture", capture.trigger_name),
 						errhint("Use queen.declare_capture() instead of CREATE TRIGGER.")));
@@ -85,44 +140,6 @@ create_trigger(Oid table, const char *name, int16 events, List *arguments, char 
 	(void) CreateTriggerFiringOn(statement, nullptr, table, InvalidOid, InvalidOid, InvalidOid, capture_function(),
 								 InvalidOid, nullptr, false, false, firing);
 	CommandCounterIncrement();
-}
-
-/* What the triggers of queen.capture() on one table are. */
-struct TableTriggers
-{
-	bool is_captured;
-	Oid on_truncate;
-	Names enabled;
-};
-
-TableTriggers
-triggers_on(Oid table)
-{
-	TableTriggers found = {};
-
-	each_trigger(TriggerRelidNameIndexId, Anum_pg_trigger_tgrelid, table, [&](Form_pg_trigger row, auto...) {
-		const bool is_of_rows = TRIGGER_FOR_ROW(row->tgtype);
-
-		found.is_captured |= is_of_rows;
-		if (!is_of_rows)
-			found.on_truncate = row->oid;
-		if (row->tgenabled == TRIGGER_FIRES_ALWAYS || row->tgenabled == TRIGGER_FIRES_ON_ORIGIN)
-			found.enabled.append(is_of_rows ? pstrdup(NameStr(row->tgname)) : truncate_trigger_name);
-	});
-	return found;
-}
-
-/* Such as citext, which stands for all the string types of extensions, or a collation that ignores case. */
-bool
-has_several_spellings(Oid table, const char *column)
-{
-	Oid type;
-	int32 modifier;
-	Oid collation;
-
-	get_atttypetypmodcoll(table, get_attnum(table, column), &type, &modifier, &collation);
-	return OidIsValid(collation) &&
-		   (getBaseType(type) >= FirstNormalObjectId || !get_collation_isdeterministic(collation));
 }
 
 } // namespace
@@ -160,9 +177,9 @@ append_names(StringInfo out, const char *option, const Names &names)
 }
 
 bool
-Capture::is_into(Name name) const
+Capture::is_into(const pg_uuid_t *of_tenant, const char *name) const
 {
-	return strcmp(queue, name_to_cstring(name)) == 0 && memcmp(&tenant, setting_tenant(), UUID_LEN) == 0;
+	return strcmp(queue, name) == 0 && memcmp(&tenant, of_tenant, UUID_LEN) == 0;
 }
 
 Oid
@@ -176,26 +193,7 @@ capture_function()
 void
 capture_read_options(Capture *capture, Jsonb *options)
 {
-	static constexpr JsonField fields[] = {{"operations", JSONBOID, true},
-										   {"columns", JSONBOID, true},
-										   {"partition_by", JSONBOID},
-										   {"partitions", INT4OID},
-										   {"old", BOOLOID},
-										   {"truncate_event", BOOLOID}};
-	NullableDatum values[lengthof(fields)];
-	const auto &[operations, columns, partition_by, partitions, old, truncate_event] = values;
-
-	json_object_read(options, "options", fields, values, "option");
-	capture->operations = names_option(operations, "operations");
-	for (const char *operation : capture->operations)
-		(void) json_option_choice({CStringGetTextDatum(operation), false}, "operations",
-								  {"insert", "update", "delete", "truncate"});
-	capture->columns = names_option(columns, "columns");
-	if (!partition_by.isnull)
-		capture->partition_by = names_option(partition_by, "partition_by");
-	capture->partitions = json_option_count(partitions, "partitions", max_capture_partitions, capture->partitions);
-	capture->old = json_option_flag(old);
-	capture->truncate_event = json_option_flag(truncate_event);
+	read_options(capture, options, false);
 }
 
 const char *
@@ -207,6 +205,16 @@ capture_options_text(const Capture &capture)
 	append_names(out, "partition_by", capture.partition_by);
 	append_names(out, "operations", capture.operations);
 	append_names(out, "columns", capture.columns);
+	append_names(out, "key", capture.key);
+	append_names(out, "former_names", capture.former_names);
+	if (capture.where != nullptr)
+		appendStringInfo(out, ", \"where\": %s", json_string(capture.where));
+	if (capture.actor != nullptr)
+		appendStringInfo(out, ", \"actor\": %s", json_string(capture.actor));
+	for (const ColumnAlias &alias : capture.renamed)
+		appendStringInfo(out, "%s%s: %s%s", &alias == capture.renamed.begin() ? ", \"renamed\": {" : ", ",
+						 json_string(alias.old_name), json_string(alias.name),
+						 &alias + 1 == capture.renamed.end() ? "}" : "");
 	appendStringInfoString(out, capture.truncate_event ? ", \"truncate_event\": true" : "");
 	appendStringInfoString(out, capture.old ? ", \"old\": true}" : "}");
 	return out->data;
@@ -263,6 +271,27 @@ captures_all(bool with_clones)
 	return captures;
 }
 
+LocalArray<Capture>
+captures_into(const QueueRow *queue)
+{
+	LocalArray<Capture> captures = {};
+
+	for (const Capture &capture : captures_all())
+		if (capture.is_into(&queue->tenant, queue->name))
+			captures.append(capture);
+	return captures;
+}
+
+bool
+capture_uses_partition(const QueueRow *queue, const char *partition)
+{
+	const long number = strtol(partition, nullptr, 10);
+
+	return number >= 0 && number < max_capture_partitions && strcmp(psprintf("%ld", number), partition) == 0 &&
+		   std::ranges::any_of(captures_into(queue),
+							   [&](const Capture &capture) { return number < capture.partitions; });
+}
+
 Capture
 capture_of_trigger(Oid trigger, Snapshot snapshot)
 {
@@ -280,7 +309,7 @@ bool
 capture_find(Oid table, Name queue, Capture *capture)
 {
 	for (const Capture &found : captures_of(table))
-		if (found.is_into(queue))
+		if (found.is_into(setting_tenant(), name_to_cstring(queue)))
 		{
 			if (found.source != table)
 				ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
@@ -303,6 +332,23 @@ capture_store(const Capture &capture)
 				   capture.firing);
 }
 
+TableTriggers
+triggers_on(Oid table)
+{
+	TableTriggers found = {};
+
+	each_trigger(TriggerRelidNameIndexId, Anum_pg_trigger_tgrelid, table, [&](Form_pg_trigger row, auto...) {
+		const bool fires = row->tgenabled == TRIGGER_FIRES_ALWAYS || row->tgenabled == TRIGGER_FIRES_ON_ORIGIN;
+
+		found.is_captured |= TRIGGER_FOR_ROW(row->tgtype) != 0;
+		found.fires_on_truncate |= !TRIGGER_FOR_ROW(row->tgtype) && fires;
+		if (!TRIGGER_FOR_ROW(row->tgtype))
+			found.on_truncate = row->oid;
+		(fires ? found.enabled : found.disabled).append(pstrdup(NameStr(row->tgname)));
+	});
+	return found;
+}
+
 void
 capture_settle_truncate_triggers(Oid table)
 {
@@ -311,7 +357,7 @@ capture_settle_truncate_triggers(Oid table)
 		const TableTriggers found = triggers_on(leaf);
 		const ObjectAddress trigger = {TriggerRelationId, found.on_truncate, 0};
 
-		if (found.is_captured && !names_have(found.enabled, truncate_trigger_name))
+		if (found.is_captured && !found.fires_on_truncate)
 			create_trigger(leaf, truncate_trigger_name, TRIGGER_TYPE_TRUNCATE, NIL, TRIGGER_FIRES_ALWAYS);
 		else if (!found.is_captured && OidIsValid(found.on_truncate))
 			performDeletion(&trigger, DROP_RESTRICT, 0);
@@ -322,107 +368,10 @@ bool
 capture_is_enabled(const Capture &capture)
 {
 	return std::ranges::all_of(leaves_of(capture.source), [&](Oid leaf) {
-		const Names enabled = triggers_on(leaf).enabled;
+		const TableTriggers found = triggers_on(leaf);
 
-		return names_have(enabled, capture.trigger_name) && names_have(enabled, truncate_trigger_name);
+		return names_have(found.enabled, capture.trigger_name) && found.fires_on_truncate;
 	});
-}
-
-void
-CaptureObstacle::raise_if_any(const Capture &capture) const
-{
-	if (message != nullptr)
-		ereport(ERROR, (errcode(sqlstate),
-						errmsg("cannot capture table \"%s\" into queue \"%s\": %s", get_rel_name(capture.source),
-							   capture.queue, message),
-						errhint("%s%s", hint,
-								OidIsValid(capture.trigger) ? " To end the capture, call queen.drop_capture()." : "")));
-}
-
-CaptureObstacle
-capture_check_table(const Capture &capture)
-{
-	const char kind = get_rel_relkind(capture.source);
-
-	if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE)
-		return {ERRCODE_WRONG_OBJECT_TYPE, "it is not an ordinary or partitioned table",
-				"Capture the tables that hold its rows."};
-	if (get_rel_namespace(capture.source) == get_namespace_oid("queen", false) || IsCatalogRelationOid(capture.source))
-		return {ERRCODE_WRONG_OBJECT_TYPE, "it is written without triggers", "Capture a table of your own."};
-	if (OidIsValid(get_extension_oid("queen_cluster", true)))
-		return {ERRCODE_FEATURE_NOT_SUPPORTED, "a proxy or node of a cluster cannot have captures",
-				"Events commit with their rows, so keep the table and its queue in a database without queen_cluster."};
-	/* ALTER TYPE would change its columns past our checks */
-	if (OidIsValid(GetSysCacheOid1(RELOID, Anum_pg_class_reloftype, ObjectIdGetDatum(capture.source))))
-		return {ERRCODE_FEATURE_NOT_SUPPORTED, "it is a typed table", "Use ALTER TABLE ... NOT OF."};
-	if (kind == RELKIND_RELATION && find_inheritance_children(capture.source, NoLock) != NIL)
-		return {ERRCODE_FEATURE_NOT_SUPPORTED, "other tables inherit from it", "Use declarative partitioning."};
-	/* no lock keeps a partition of a partition from being dropped */
-	for (const Oid leaf : leaves_of(capture.source))
-		if (SearchSysCacheExists1(RELOID, ObjectIdGetDatum(leaf)) &&
-			get_rel_persistence(leaf) != RELPERSISTENCE_PERMANENT)
-			return {ERRCODE_FEATURE_NOT_SUPPORTED, psprintf("\"%s\" is temporary or unlogged", get_rel_name(leaf)),
-					"Use a logged table, whose rows cannot vanish without an event."};
-	/* under a deferrable key, two rows may have the same key for a while */
-	if (primary_key_of(capture.source).count == 0)
-		return {ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, "it has no suitable primary key",
-				"It needs one that is neither DEFERRABLE nor WITHOUT OVERLAPS. Replace a key in a single ALTER TABLE."};
-	for (const char *column : capture.partition_by)
-		if (get_attnum(capture.source, column) <= 0)
-			return {ERRCODE_UNDEFINED_COLUMN, psprintf("column \"%s\" does not exist", column),
-					"It chooses the partition of each event (option \"partition_by\")."};
-		else if (capture.partitions > 1 && has_several_spellings(capture.source, column))
-			return {
-				ERRCODE_FEATURE_NOT_SUPPORTED,
-				psprintf("equal values of column \"%s\" may be spelled differently", column),
-				"Their events could overtake each other. Leave it out of \"partition_by\", or set \"partitions\" to 1."};
-	return {};
-}
-
-CaptureObstacle
-capture_check_sender(const Capture &capture)
-{
-	const Oid owner = table_owner(capture.source);
-	const auto name = [&] { return GetUserNameFromId(owner, false); };
-
-	if (!role_may_call(owner, "push", Right::producer, name_from_cstring(capture.queue)))
-		return {ERRCODE_INSUFFICIENT_PRIVILEGE, psprintf("its owner \"%s\" is not a producer of that queue", name()),
-				psprintf("Call queen.grant_producer(%s, %s).", quote_literal_cstr(name()),
-						 quote_literal_cstr(capture.queue))};
-	if (!role_has_tenant(owner, &capture.tenant))
-		return {ERRCODE_INSUFFICIENT_PRIVILEGE,
-				psprintf("its owner \"%s\" may not use the queues of tenant %s", name(), uuid_text(&capture.tenant)),
-				"Set queen.tenant for that role with ALTER ROLE."};
-	/* other sessions would alter tables, and create our triggers, without the hooks of table_changes.cpp */
-	if (!setting_preloaded())
-		return {ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, "queen is not preloaded",
-				"Add it to shared_preload_libraries."};
-	return {};
-}
-
-void
-capture_check_partitions(const Capture &capture, Oid table)
-{
-	for (const Capture &other : captures_affected(table))
-		if (other.source != capture.source && strcmp(other.queue, capture.queue) == 0 &&
-			memcmp(&other.tenant, &capture.tenant, UUID_LEN) == 0)
-			CaptureObstacle{
-				ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
-				psprintf("partition \"%s\" has a capture of its own into that queue", get_rel_name(other.source)),
-				"Let the consumers catch up, then drop that capture in the same transaction."}
-				.raise_if_any(capture);
-}
-
-void
-capture_note_key(const Capture &capture)
-{
-	for (const char *name : capture.partition_by)
-		if (!names_have(primary_key_of(capture.source), name))
-			ereport(
-				NOTICE,
-				(errmsg("column \"%s\" counts as a part of the key of events", name),
-				 errdetail("A change of it is sent as a deletion and an insertion, which may arrive in either order."),
-				 errhint("Include it in the primary key of a consumer's copy.")));
 }
 
 LocalArray<Oid>
@@ -442,28 +391,12 @@ leaves_of(Oid table, LOCKMODE mode)
 	return leaves;
 }
 
-Names
-primary_key_of(Oid table, Oid *index)
+const char *
+table_name(Oid table)
 {
-	Oid constraint;
-	Names names = {};
+	const char *name = get_rel_name(table);
 
-	if (get_primary_key_attnos(table, false, &constraint) == nullptr)
-		return names;
-
-	HeapTuple tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(get_constraint_index(constraint)));
-
-	if (!HeapTupleIsValid(tuple))
-		return names;
-
-	const auto row = (Form_pg_index) GETSTRUCT(tuple);
-
-	for (int i = 0; i < row->indnkeyatts && row->indisvalid && !row->indisexclusion; i++)
-		names.append(get_attname(table, row->indkey.values[i], false));
-	if (index != nullptr)
-		*index = row->indexrelid;
-	ReleaseSysCache(tuple);
-	return names;
+	return name == nullptr ? "" : quote_qualified_identifier(get_namespace_name(get_rel_namespace(table)), name);
 }
 
 Oid

@@ -8,6 +8,7 @@
 
 #include <algorithm>
 
+#include "queue/queues.h"
 #include "server/calls/errors.h"
 #include "server/memory/containers.h"
 
@@ -22,9 +23,22 @@ names_have(const Names &names, const char *name)
 	return std::ranges::any_of(names, [&](const char *other) { return strcmp(other, name) == 0; });
 }
 
+inline bool
+is_same_text(const char *a, const char *b)
+{
+	return a == nullptr || b == nullptr ? a == b : strcmp(a, b) == 0;
+}
+
 /* Read an option that is a string or an array of some. Append one that has any to a JSON object. */
 Names names_option(NullableDatum option, const char *name);
 void append_names(StringInfo out, const char *option, const Names &names);
+
+/* A column is also sent under a name that it has had. */
+struct ColumnAlias
+{
+	const char *old_name;
+	const char *name;
+};
 
 struct Capture
 {
@@ -36,11 +50,16 @@ struct Capture
 	pg_uuid_t tenant;
 	Names operations; /* empty: all */
 	Names columns;	  /* likewise */
+	Names key;		  /* empty: the primary key */
 	Names partition_by;
 	int32 partitions;
 	bool old;
 	bool truncate_event;
-	Oid table; /* on which it was found: the source, or a partition of it */
+	const char *where; /* see condition.h; null: all rows */
+	const char *actor; /* a setting, or null */
+	LocalArray<ColumnAlias> renamed;
+	Names former_names; /* of the table, each after that of its schema */
+	Oid table;			/* on which it was found: the source, or a partition of it */
 
 	bool
 	has(const char *operation) const
@@ -48,14 +67,13 @@ struct Capture
 		return operations.count == 0 || names_have(operations, operation);
 	}
 
-	/* Does it send to this queue of the current tenant? */
-	bool is_into(Name name) const;
+	bool is_into(const pg_uuid_t *of_tenant, const char *name) const;
 };
 
 /* The function queen.capture(); invalid if this database has none. */
 Oid capture_function();
 
-/* Read options into a capture. If they lack partition_by or partitions, it keeps its own. */
+/* Read a user's options into a capture. If they lack partition_by or partitions, it keeps its own. */
 void capture_read_options(Capture *capture, Jsonb *options);
 const char *capture_options_text(const Capture &capture);
 
@@ -67,6 +85,12 @@ LocalArray<Capture> captures_affected(Oid table);
 
 /* Those that were declared on any table, which may be dropped meanwhile; with_clones adds each partition. */
 LocalArray<Capture> captures_all(bool with_clones = false);
+
+/* Those that were declared into a queue. */
+LocalArray<Capture> captures_into(const QueueRow *queue);
+
+/* Does one of them send to this partition? */
+bool capture_uses_partition(const QueueRow *queue, const char *partition);
 
 /* The capture of a trigger, or of its clone on a partition. Empty for any other trigger. */
 Capture capture_of_trigger(Oid trigger, Snapshot snapshot = nullptr);
@@ -80,38 +104,45 @@ void capture_store(const Capture &capture);
 /* PostgreSQL does not clone triggers on TRUNCATE, so give one to each captured table below this one, and to no other. */
 void capture_settle_truncate_triggers(Oid table);
 
-/* Will all of its triggers fire? */
-bool capture_is_enabled(const Capture &capture);
-inline constexpr const char *capture_is_disabled = "one of its triggers is disabled or missing";
-
-/* Why a capture cannot work; nothing if message is null. */
-struct CaptureObstacle
+/* The triggers of queen.capture() on one table. */
+struct TableTriggers
 {
-	int sqlstate;
-	const char *message;
-	const char *hint;
-
-	void raise_if_any(const Capture &capture) const;
+	bool is_captured;
+	Oid on_truncate;
+	bool fires_on_truncate;
+	Names enabled;
+	Names disabled;
 };
 
-/* The first is checked when the table is altered, the second by each statement that sends. */
-CaptureObstacle capture_check_table(const Capture &capture);
-CaptureObstacle capture_check_sender(const Capture &capture);
+TableTriggers triggers_on(Oid table);
 
-/* Raise if a table that is to come under a capture, or one below it, sends to the same queue by itself. */
-void capture_check_partitions(const Capture &capture, Oid table);
-
-/* Give notice of the columns of partition_by that are not in the primary key. */
-void capture_note_key(const Capture &capture);
+/* Will all of its triggers fire? */
+bool capture_is_enabled(const Capture &capture);
 
 /* The table itself, or those of its partitions at any level that hold rows. */
 LocalArray<Oid> leaves_of(Oid table, LOCKMODE mode = NoLock);
 
-/* The columns of a table's primary key, and its index. Empty unless it is an ordinary one. */
-Names primary_key_of(Oid table, Oid *index = nullptr);
+/* With its schema, and quoted. */
+const char *table_name(Oid table);
 
 Oid table_owner(Oid table);
 void check_table_owner(Oid table);
+
+/* Run fn, which may call code of the table's owner, with no more than that role's rights. */
+template <typename Fn>
+void
+as_owner_of(Oid table, Fn fn)
+{
+	const int level = NewGUCNestLevel();
+	Oid user;
+	int context;
+
+	GetUserIdAndSecContext(&user, &context);
+	SetUserIdAndSecContext(table_owner(table), context | SECURITY_RESTRICTED_OPERATION);
+	fn();
+	AtEOXact_GUC(false, level);
+	SetUserIdAndSecContext(user, context);
+}
 
 /* The first argument: a table that the current role owns. */
 Oid source_argument(FunctionCallInfo fcinfo);

@@ -4,7 +4,12 @@
  * Raises. Locks: the table, as CREATE TRIGGER and DROP TRIGGER do, if something changes; then the names of a new queue.
  * The list briefly locks each table for reading. Runs in backends.
  */
+#include <utility>
+
+#include "capture/keys.h"
+#include "capture/resend.h"
 #include "capture/sender.h"
+#include "capture/shape.h"
 #include "core/key_hash.h"
 #include "queue/queues.h"
 #include "server/calls/json.h"
@@ -34,68 +39,185 @@ trigger_name_for(Name queue)
 					uuid_text(core::key_hash({(const uint8 *) full, strlen(full)})));
 }
 
+bool
+has_stored_column(Oid table, const char *name)
+{
+	HeapTuple column = strlen(name) < NAMEDATALEN ? SearchSysCacheCopyAttName(table, name) : nullptr;
+
+	return HeapTupleIsValid(column) && is_stored((Form_pg_attribute) GETSTRUCT(column));
+}
+
 void
 check_columns(const Capture &capture)
 {
-	for (const Names &names : {capture.columns, capture.partition_by})
-		for (const char *name : names)
-		{
-			HeapTuple column = SearchSysCacheCopyAttName(capture.source, name);
+	Names renamed = {};
 
-			if (!HeapTupleIsValid(column) || !is_stored((Form_pg_attribute) GETSTRUCT(column)))
+	for (const ColumnAlias &alias : capture.renamed)
+	{
+		if (has_stored_column(capture.source, alias.old_name))
+			ereport(ERROR,
+					(errcode(ERRCODE_DUPLICATE_COLUMN),
+					 errmsg("table \"%s\" still has a column \"%s\"", get_rel_name(capture.source), alias.old_name),
+					 errhint("Leave it out of option \"renamed\".")));
+		renamed.append(alias.name);
+	}
+	for (const Names &names : {capture.columns, capture.key, capture.partition_by, renamed})
+		for (const char *name : names)
+			if (!has_stored_column(capture.source, name))
 				ereport(ERROR, (errcode(ERRCODE_UNDEFINED_COLUMN),
 								errmsg("table \"%s\" has no stored column \"%s\"", get_rel_name(capture.source),
 									   excerpt(name)),
 								errhint("Give its exact name, without double quotes.")));
-		}
 }
 
-/* The capture that the arguments ask for. Sets *is_changed if it is not stored like that. */
-Capture
-wanted_capture(FunctionCallInfo fcinfo, Name queue, bool *is_changed)
+void
+check_actor(const char *name)
+{
+	if (name != nullptr && ((GetConfigOptionFlags(name, true) & GUC_SUPERUSER_ONLY) != 0 ||
+							(strchr(name, '.') == nullptr && GetConfigOption(name, true, false) == nullptr)))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("invalid value for option \"actor\": \"%s\"", excerpt(name)),
+						errhint("Name a setting that each role may read, such as \"app.user_id\".")));
+}
+
+/* A call of declare_capture. */
+struct Declaration
+{
+	Capture stored; /* its trigger is invalid if there is none */
+	Capture wanted;
+	bool is_changed;
+};
+
+Declaration
+read_declaration(FunctionCallInfo fcinfo, Name queue)
 {
 	const Oid source = source_argument(fcinfo);
 	Capture stored = {.source = source,
 					  .trigger_name = trigger_name_for(queue),
 					  .queue = name_to_cstring(queue),
 					  .tenant = *setting_tenant(),
-					  .partition_by = primary_key_of(source),
 					  .partitions = default_partitions};
 	const bool exists = capture_find(source, queue, &stored);
 	Capture wanted = stored;
 
-	/* it also fires where session_replication_role is replica, to warn */
+	/* it also fires where session_replication_role is replica, to note the gap */
 	wanted.firing = TRIGGER_FIRES_ALWAYS;
 	capture_read_options(&wanted, json_field_jsonb(fcinfo->args[2]));
+	if (key_of(wanted).count == 0)
+		wanted.key = stored.key.count > 0 ? stored.key : key_to_stand_in(source);
+	if (wanted.partition_by.count == 0)
+		wanted.partition_by = key_of(wanted);
 	check_columns(wanted);
+	check_actor(wanted.actor);
+
+	const char *where = std::exchange(wanted.where, nullptr);
+
 	capture_check_table(wanted).raise_if_any(wanted);
 	capture_check_sender(wanted).raise_if_any(wanted);
+	/* a stored condition means the same under any settings */
+	wanted.where = where == nullptr || is_same_text(where, stored.where) ? where : condition_as_stored(source, where);
+	capture_check_table(wanted).raise_if_any(wanted);
+	capture_check_catalog(wanted).raise_if_any(wanted);
 	if (!exists)
 		capture_check_partitions(wanted, source);
 	if (exists && (wanted.partitions != stored.partitions ||
-				   !std::ranges::equal(wanted.partition_by, stored.partition_by,
-									   [](const char *a, const char *b) { return strcmp(a, b) == 0; })))
+				   !std::ranges::equal(wanted.partition_by, stored.partition_by, is_same_text)))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot change \"partitions\" or \"partition_by\" of a capture"),
 				 errdetail("New events of a row could overtake its earlier ones."),
 				 errhint("Let the consumers catch up, then drop the capture and declare it in one transaction.")));
-	*is_changed = !exists || strcmp(capture_options_text(wanted), capture_options_text(stored)) != 0 ||
-				  stored.firing != wanted.firing || !capture_is_enabled(stored);
-	return wanted;
+	return {stored, wanted,
+			!exists || strcmp(capture_options_text(wanted), capture_options_text(stored)) != 0 ||
+				stored.firing != wanted.firing || !capture_is_enabled(stored)};
+}
+
+/*
+ * Evaluate a new condition for each row, as an index does: a row at which it fails could never be changed or deleted.
+ * Delete the rows that leave the capture by it.
+ */
+void
+apply_condition(const Declaration &declaration, LOCKMODE mode)
+{
+	const auto &[stored, wanted, is_changed] = declaration;
+
+	if (wanted.where == nullptr || is_same_text(wanted.where, stored.where))
+		return;
+	LockRelationOid(wanted.source, mode);
+	for (const Oid leaf : leaves_of(wanted.source, mode))
+	{
+		Relation rows = table_open(leaf, mode);
+		const bool deletes = OidIsValid(stored.trigger) && wanted.has("update");
+		RowFilter earlier = {};
+		Sender sender;
+
+		sender.open_for_changes(wanted, rows);
+		if (deletes)
+			earlier.open(stored, rows);
+		each_row(rows, [&](TupleTableSlot *row) {
+			if (!sender.wants(row) && deletes && earlier.passes(row))
+				sender.send('d', row, nullptr);
+		});
+		table_close(rows, NoLock);
+	}
+}
+
+/* The problem that the capture shows by itself is about to end, but the copies still lack the changes. */
+void
+keep_problem(const Capture &capture, const CaptureObstacle &obstacle)
+{
+	if (obstacle.message != nullptr)
+		gap_note(capture, psprintf("table %s was captured while %s", table_name(capture.source), obstacle.message));
+}
+
+void
+note_replaced_tables(const Capture &capture)
+{
+	for (const Capture &other : captures_all())
+		if (other.is_into(&capture.tenant, capture.queue) &&
+			std::ranges::count(tables_with_former_names(other), capture.source) > 0)
+			keep_problem(other, capture_check_name(other));
 }
 
 const char *
 problem_of(const Capture &capture)
 {
 	QueueRow queue;
+	int count;
 
-	for (const auto check : {capture_check_table, capture_check_sender})
-		if (const char *message = check(capture).message)
-			return message;
-	if (queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue) && queue.kind != QueueKind::log)
-		return "its queue is a work queue";
-	return capture_is_enabled(capture) ? nullptr : capture_is_disabled;
+	if (const char *message = capture_check(capture).message)
+		return message;
+	if (!queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
+		return nullptr;
+
+	const GroupRow *groups = group_list(queue.queue_id, nullptr, &count);
+	const LocalArray<Resend> resends = resends_read(queue.queue_id);
+
+	for (const Gap &gap : gaps_read(queue.queue_id))
+		for (const GroupRow &group : std::span(groups, (Size) count))
+			if (!names_have(gap.rebuilt, group.name) && std::ranges::none_of(resends, [&](const Resend &resend) {
+					return is_same_text(resend.group, group.name) && std::ranges::count(resend.gaps, gap.note.key) > 0;
+				}))
+				return psprintf("a consumer group needs queen.rebuild(), because %s", gap.cause);
+	if (std::ranges::any_of(resends, [](const Resend &resend) { return resend.error != nullptr; }))
+		return "its rows cannot be sent again; queen.list_problems() says why";
+	return resends.count > 0 && count > 0 ? "its rows are being sent again" : nullptr;
+}
+
+/* As declare_capture takes them. */
+const char *
+listed_options(Capture capture)
+{
+	const Names stored = std::exchange(capture.columns, {});
+
+	for (const char *name : stored)
+		if (has_stored_column(capture.source, name))
+			capture.columns.append(name);
+	/* no columns would mean all */
+	if (stored.count > 0 && capture.columns.count == 0)
+		capture.columns = capture.partition_by;
+	capture.former_names = {};
+	return capture_options_text(capture);
 }
 
 /* Without the locks, a table that is being altered or dropped would look broken. */
@@ -111,7 +233,7 @@ list_capture(FunctionCallInfo fcinfo, const Capture &found)
 													 : list_make1_oid(found.source);
 
 	if (OidIsValid(capture.trigger))
-		put_row(fcinfo, {(int64) capture.source, capture.queue, datum_cell(jsonb_parse(capture_options_text(capture))),
+		put_row(fcinfo, {(int64) capture.source, capture.queue, datum_cell(jsonb_parse(listed_options(capture))),
 						 problem_of(capture)});
 	foreach (cell, tables)
 		UnlockRelationOid(lfirst_oid(cell), AccessShareLock);
@@ -130,27 +252,37 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 	guard_write("queen.declare_capture()");
 
 	const Name queue = name_argument(fcinfo, 1, "queue");
-	bool is_changed;
+	QueueRow row;
 
 	check_queue_right(fcinfo, Right::producer, queue, nullptr);
 
-	Capture capture = wanted_capture(fcinfo, queue, &is_changed);
+	Declaration declaration = read_declaration(fcinfo, queue);
+	const auto &[stored, wanted, is_changed] = declaration;
 
-	/* a call that changes nothing does not wait for the table's writers */
+	/* a call that changes nothing neither waits for the table's writers, nor creates a partition that they need */
 	if (is_changed)
 	{
-		LockRelationOid(capture.source, ShareRowExclusiveLock);
-		capture = wanted_capture(fcinfo, queue, &is_changed);
+		if (!OidIsValid(stored.trigger))
+			apply_condition(declaration, AccessShareLock);
+		LockRelationOid(wanted.source, ShareRowExclusiveLock);
+		declaration = read_declaration(fcinfo, queue);
 	}
-	if (is_changed)
+	if (!OidIsValid(stored.trigger) || !queue_find(setting_tenant(), queue, &row) || row.kind != QueueKind::log)
+		capture_create_queue(wanted);
+	if (!is_changed)
+		PG_RETURN_BOOL(false);
+	if (OidIsValid(stored.trigger))
 	{
-		capture_store(capture);
-		capture_settle_truncate_triggers(capture.source);
+		keep_problem(stored, capture_check_triggers(stored));
+		apply_condition(declaration, ShareRowExclusiveLock);
+		shape_follow_values(shape_of(stored), wanted, {});
 	}
-	capture_create_queue(capture);
-	if (is_changed)
-		capture_note_key(capture);
-	PG_RETURN_BOOL(is_changed);
+	else
+		note_replaced_tables(wanted);
+	capture_store(wanted);
+	capture_settle_truncate_triggers(wanted.source);
+	capture_note_key(wanted);
+	PG_RETURN_BOOL(true);
 }
 
 /* queen.drop_capture(source, queue, options) returns boolean. An owner that has lost the queue may still call it. */
@@ -172,6 +304,8 @@ queen_drop_capture(PG_FUNCTION_ARGS)
 
 	const ObjectAddress trigger = {TriggerRelationId, capture.trigger, 0};
 
+	keep_problem(capture, capture_check_triggers(capture));
+	keep_problem(capture, capture_check_name(capture));
 	performDeletion(&trigger, DROP_RESTRICT, 0);
 	capture_settle_truncate_triggers(source);
 	PG_RETURN_BOOL(true);

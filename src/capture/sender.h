@@ -6,6 +6,7 @@
 #ifndef QUEEN_CAPTURE_SENDER_H
 #define QUEEN_CAPTURE_SENDER_H
 
+#include "capture/condition.h"
 #include "capture/row_format.h"
 #include "log/push/push_buffer.h"
 #include "server/memory/row_context.h"
@@ -19,22 +20,32 @@ struct Sender
 {
 	Capture capture;
 	RowFormat format;
-	const char *source; /* that field of each event */
+	RowFilter filter;
+	const char *source;		 /* that field of each event */
+	const char *lc_monetary; /* in which it writes money */
+	MemoryContext scratch;	 /* for one event */
 	Jsonb *headers;
 	bool is_addressed;
 	Size bytes; /* sent so far */
 
-	/* Checks the rights of the table's owner. With a group, other groups do not get the events. */
-	void open(const Capture &declared, Relation table, const char *group = nullptr);
+	/* These check the rights of the table's owner. With a group, other groups do not get the events. */
+	void open_for_changes(const Capture &declared, Relation table);
+	void open_for_rows(const Capture &declared, Relation table, const char *group);
+
+	/* Does the row meet the capture's condition? */
+	bool wants(TupleTableSlot *row) const;
 
 	/* One of the rows may be null. */
 	void send(char op, TupleTableSlot *before, TupleTableSlot *after);
+
+	/* An event without a row, to each of the first so many partitions. */
+	void announce(char op, int32 partitions) const;
 };
 
 /* Create the queue and its partitions, as far as they are missing. */
 void capture_create_queue(const Capture &capture);
 
-/* Does this session send changes? One that applies those of another server does not. */
+/* Does this session send changes? One that acts as a replica does not, and this notes the gap. */
 bool capture_applies(const Capture &capture);
 
 /* Send 'c' or 'd' for each row of a table and its partitions, or 't' in place of the 'd's. Locks them. */
@@ -61,7 +72,7 @@ each_row(Relation table, Visit visit)
 	MemoryContextDelete(per_row);
 }
 
-/* A scan of a table by its primary key. */
+/* A scan of a table by its key. */
 struct KeyScan
 {
 	Relation table;

@@ -6,7 +6,12 @@
  */
 #include "capture/table_changes.h"
 
+#include <utility>
+
+#include "capture/keys.h"
+#include "capture/notes.h"
 #include "capture/sender.h"
+#include "capture/shape.h"
 #include "server/object_changes.h"
 
 namespace queen
@@ -31,15 +36,118 @@ check_captures(const LocalArray<Capture> &captures)
 		capture_check_table(capture).raise_if_any(capture);
 }
 
-/* ---- a new type for a key ---- */
+/* ---- the captures that a statement may affect ---- */
 
-constexpr CaptureObstacle key_changes = {
-	ERRCODE_FEATURE_NOT_SUPPORTED, "the statement changes the values of its key",
-	"Consumers know the rows by their old keys, and would have to rebuild their copies."};
-
-uint64
-sum_of_keys(const Capture &capture)
+struct KeySum
 {
+	Capture capture;
+	uint64 sum;
+};
+
+struct EndedCapture
+{
+	Capture capture;
+	const char *table;
+};
+
+/* Names are looked up before the statement, which may run code that changes what they mean. */
+struct Change
+{
+	MemoryContext memory;
+	bool renames;
+	LocalArray<CaptureShape> shapes;
+	LocalArray<EndedCapture> ended;
+
+	/* ALTER TABLE */
+	Oid table;
+	Oid partition;
+	bool was_attached;
+	Oid new_parent;
+	bool has_new_key;
+	bool changes_owner;
+	bool turns_trigger_off;
+	Names computed;
+	LocalArray<KeySum> keys;
+};
+
+/* Of the innermost statement, for the hook on objects. */
+constinit Change *running_change = nullptr;
+
+/* In the middle of a cascade, the table's key may be gone already. */
+void
+watch_capture(Change *change, const Capture &capture, bool by_type, bool is_cascade = false)
+{
+	for (CaptureShape &shape : change->shapes)
+		if (shape.capture.trigger == capture.trigger)
+		{
+			shape.uses_changed_type |= by_type;
+			return;
+		}
+
+	CaptureShape shape = shape_of(capture);
+
+	if (shape.columns.count == 0)
+		return;
+	shape.uses_changed_type = by_type;
+	shape.is_sound = is_cascade || capture_check_table(capture).message == nullptr;
+	if (change->renames && condition_error(capture) == nullptr)
+		shape.condition = condition_parse(capture, capture.source);
+	change->shapes.append(shape);
+}
+
+void
+watch_users_of_type(Change *change, Oid type, bool is_cascade = false)
+{
+	const ListCell *cell;
+
+	foreach (cell, tables_using_type(type))
+		for (const Capture &capture : captures_of(lfirst_oid(cell)))
+			watch_capture(change, capture, true, is_cascade);
+}
+
+/* It may also be a composite type, or serve as one. */
+void
+watch_table(Change *change, Oid table)
+{
+	for (const Capture &capture : captures_affected(table))
+		watch_capture(change, capture, false);
+	watch_users_of_type(change, get_rel_type_id(table));
+}
+
+/* A condition may name any type or function, and a schema is a part of its tables' names. */
+void
+watch_names(Change *change, const char *schema)
+{
+	for (const Capture &capture : captures_all())
+		if (capture.where != nullptr || is_same_text(schema, get_namespace_name(get_rel_namespace(capture.source))))
+			watch_capture(change, capture, false);
+}
+
+/* The server is about to drop an object, which the statement need not have named. */
+void
+watch_dropped(Change *change, Oid class_id, Oid object)
+{
+	MemoryContext caller = MemoryContextSwitchTo(change->memory);
+
+	if (class_id == RelationRelationId)
+	{
+		for (const Capture &capture : captures_of(object))
+			if (capture.source == object)
+				watch_capture(change, capture, false, true);
+		watch_users_of_type(change, get_rel_type_id(object), true);
+	}
+	else if (class_id == TriggerRelationId)
+		if (const Capture capture = capture_of_trigger(object); capture.trigger == object)
+			change->ended.append({capture, table_name(capture.source)});
+	MemoryContextSwitchTo(caller);
+}
+
+/* Of the rows that meet the condition. */
+uint64
+sum_of_keys(Capture capture)
+{
+	capture.renamed = {};
+
 	const int level = output_settings_fix();
 	uint64 sum = 0;
 
@@ -47,29 +155,98 @@ sum_of_keys(const Capture &capture)
 	{
 		Relation table = table_open(leaf, AccessExclusiveLock);
 		RowFormat format;
+		RowFilter filter;
 
 		format.open(capture, table);
-		each_row(table, [&](TupleTableSlot *row) { sum += row_key_hash(format.key, row); });
+		filter.open(capture, table);
+		each_row(table, [&](TupleTableSlot *row) { sum += filter.passes(row) ? row_key_hash(format.key, row) : 0; });
 		table_close(table, NoLock);
 	}
 	output_settings_restore(level);
 	return sum;
 }
 
-bool
-may_change_keys(const Capture &capture, const AlterTableCmd *command)
+void
+follow_change(const Change &change)
 {
-	if (command->subtype != AT_AlterColumnType || (!names_have(capture.partition_by, command->name) &&
-												   !names_have(primary_key_of(capture.source), command->name)))
-		return false;
+	for (const CaptureShape &shape : change.shapes)
+	{
+		LockRelationOid(shape.capture.source, AccessShareLock);
 
-	const auto *column = (const ColumnDef *) command->def;
+		Capture capture = capture_of_trigger(shape.capture.trigger);
+
+		if (!OidIsValid(capture.trigger))
+			continue;
+		shape_follow_names(shape, &capture);
+		if (shape.is_sound)
+			capture_check_table(capture).raise_if_any(capture);
+		for (const KeySum &keys : change.keys)
+			if (keys.capture.trigger == capture.trigger && sum_of_keys(capture) != keys.sum)
+				key_changes.raise_if_any(capture);
+		shape_follow_values(shape, capture, change.computed);
+	}
+	for (const auto &[capture, table] : change.ended)
+		gap_note(capture, psprintf(get_rel_name(capture.source) == nullptr ? "table %s was dropped"
+																		   : "the trigger of table %s was dropped",
+								   table));
+}
+
+/* ---- new values for a key ---- */
+
+/* Frameworks write USING even where it only casts the column to its new type. */
+bool
+computes_column(const AlterTableCmd *command)
+{
+	const auto *column = command->subtype == AT_AlterColumnType ? (const ColumnDef *) command->def : nullptr;
+	const Node *value = column != nullptr ? column->raw_default : nullptr;
+
+	if (value == nullptr)
+		return sets_expression(command);
+	if (IsA(value, TypeCast) && equal(((const TypeCast *) value)->typeName, column->typeName))
+		value = ((const TypeCast *) value)->arg;
+	return !IsA(value, ColumnRef) || !equal(((const ColumnRef *) value)->fields, list_make1(makeString(command->name)));
+}
+
+bool
+may_change_keys(const CaptureShape &shape, const AlterTableCmd *command)
+{
+	const Capture &capture = shape.capture;
 	const auto keeps_text = [](Oid type) {
 		return type == INT2OID || type == INT4OID || type == INT8OID || type == TEXTOID || type == VARCHAROID;
 	};
 
-	return column->raw_default != nullptr || !keeps_text(LookupTypeNameOid(nullptr, column->typeName, true)) ||
+	if (!shape.is_sound || shape.uses_changed_type ||
+		(command->subtype != AT_AlterColumnType && !sets_expression(command)))
+		return false;
+	if (condition_reads(capture, command->name))
+		return true;
+	if (!names_have(capture.partition_by, command->name) && !names_have(key_of(capture), command->name))
+		return false;
+	if (sets_expression(command))
+		return true;
+
+	const auto *column = (const ColumnDef *) command->def;
+
+	/* a cast to varchar(n) cuts a value short */
+	return computes_column(command) || (column->raw_default != nullptr && column->typeName->typmods != NIL) ||
+		   !keeps_text(LookupTypeNameOid(nullptr, column->typeName, true)) ||
 		   !keeps_text(get_atttype(capture.source, get_attnum(capture.source, command->name)));
+}
+
+/* DROP INDEX CONCURRENTLY commits on its way, so this cannot wait for its end. */
+void
+check_dropped_indexes(const DropStmt *statement)
+{
+	List *indexes = NIL;
+	const ListCell *cell;
+
+	foreach (cell, statement->objects)
+		indexes = lappend_oid(indexes, table_named(makeRangeVarFromNameList((List *) lfirst(cell))));
+	foreach (cell, indexes)
+		for (const Capture &capture : captures_of(IndexGetRelation(lfirst_oid(cell), true)))
+			if (capture.key.count > 0 && OidIsValid(key_index_of(capture)) &&
+				!OidIsValid(key_index_of(capture, indexes)))
+				capture_lacks_key(capture).raise_if_any(capture);
 }
 
 /* ---- partitions that come and go ---- */
@@ -149,100 +326,111 @@ before_drop(const List *tables)
 
 /* ---- ALTER TABLE ---- */
 
-struct KeySum
+/* Tools turn all triggers off to skip foreign keys, and mean no capture by that. So the statement gains commands. */
+void
+keep_triggers_on(Change *change, AlterTableStmt *statement)
 {
-	Capture capture;
-	uint64 sum;
-};
+	const TableTriggers triggers = triggers_on(change->table);
+	List *added = NIL;
 
-/* Names are looked up before the statement, which may run code that changes what they mean. */
-struct Alteration
-{
-	Oid table;
-	Oid partition;
-	bool was_attached;
-	Oid new_parent;
-	bool may_break;
-	bool has_new_key;
-	bool changes_owner;
-	LocalArray<KeySum> keys;
-};
+	for (const Names &names : {triggers.enabled, triggers.disabled})
+		for (const char *name : names)
+		{
+			bool is_off = names_have(triggers.disabled, name);
+			bool is_touched = false;
+			const ListCell *cell;
 
-Alteration
-before_alter(AlterTableStmt *statement)
+			change->turns_trigger_off |= is_off;
+			foreach (cell, statement->cmds)
+			{
+				const auto *command = (const AlterTableCmd *) lfirst(cell);
+				const AlterTableType type = command->subtype;
+				const bool is_named = is_same_text(command->name, name);
+
+				is_touched |= type == AT_DisableTrigAll || type == AT_DisableTrigUser;
+				if (is_named && (type == AT_DisableTrig || type == AT_EnableReplicaTrig))
+					change->turns_trigger_off = is_off = true;
+				else if (type == AT_EnableTrigAll || type == AT_EnableTrigUser || (is_named && type == AT_EnableTrig))
+				{
+					is_off = false;
+					is_touched = true;
+				}
+			}
+			if (is_off || !is_touched)
+				continue;
+
+			AlterTableCmd *command = makeNode(AlterTableCmd);
+
+			command->subtype = AT_EnableAlwaysTrig;
+			command->name = pstrdup(name);
+			added = lappend(added, command);
+		}
+	statement->cmds = list_concat(statement->cmds, added);
+}
+
+void
+before_alter(Change *change, AlterTableStmt *statement)
 {
-	Alteration change = {};
+	const LOCKMODE mode = AlterTableGetLockLevel(statement->cmds);
 	const ListCell *cell;
-	const auto lock = [&] {
-		change.table = AlterTableLookupRelation(statement, AlterTableGetLockLevel(statement->cmds));
-	};
 
+	change->table = AlterTableLookupRelation(statement, mode);
+	if (mode == AccessExclusiveLock)
+		watch_table(change, change->table);
+	if (mode >= ShareRowExclusiveLock)
+		keep_triggers_on(change, statement);
 	foreach (cell, statement->cmds)
 	{
 		const auto *command = (const AlterTableCmd *) lfirst(cell);
 
+		if (computes_column(command))
+			change->computed.append(pstrdup(command->name));
+		/* no rule about types could tell what USING does, so compare the keys before and after */
+		for (const CaptureShape &shape : change->shapes)
+			if (may_change_keys(shape, command))
+				change->keys.append({shape.capture, sum_of_keys(shape.capture)});
 		switch (command->subtype)
 		{
-			case AT_DropColumn:
-			case AT_DropConstraint:
-			case AT_SetUnLogged:
-			case AT_AddOf:
-				lock();
-				change.may_break = true;
-				break;
 			case AT_AddConstraint:
-				change.has_new_key |= ((const Constraint *) command->def)->contype == CONSTR_PRIMARY;
+				change->has_new_key |= ((const Constraint *) command->def)->contype == CONSTR_PRIMARY;
 				break;
 			case AT_ChangeOwner:
-				lock();
-				change.changes_owner = true;
+				change->changes_owner = true;
 				break;
 			case AT_AddInherit:
-				change.new_parent = table_named((const RangeVar *) command->def);
-				break;
-			case AT_AlterColumnType:
-				lock();
-				change.may_break = true;
-				/* no rule about types could tell what USING does, so compare the keys before and after */
-				for (const Capture &capture : captures_affected(change.table))
-					if (may_change_keys(capture, command))
-						change.keys.append({capture, sum_of_keys(capture)});
+				change->new_parent = table_named((const RangeVar *) command->def);
 				break;
 			case AT_AttachPartition:
 			case AT_DetachPartition:
 			case AT_DetachPartitionFinalize:
-				lock();
-				change.partition = table_named(((const PartitionCmd *) command->def)->name);
-				change.was_attached = is_partition_of(change.partition, change.table);
-				if (command->subtype == AT_AttachPartition && !change.was_attached)
-					for (const Capture &capture : captures_of(change.table))
-						capture_check_partitions(capture, change.partition);
+				change->partition = table_named(((const PartitionCmd *) command->def)->name);
+				change->was_attached = is_partition_of(change->partition, change->table);
+				if (command->subtype == AT_AttachPartition && !change->was_attached)
+					for (const Capture &capture : captures_of(change->table))
+						capture_check_partitions(capture, change->partition);
 				break;
 			default:
 				break;
 		}
 	}
-	return change;
 }
 
 void
-after_alter(const Alteration &change)
+after_alter(const Change &change)
 {
-	if (change.may_break)
-		check_captures(captures_affected(change.table));
-	if (change.has_new_key)
-		for (const Capture &capture : captures_of(change.table))
+	for (const Capture &capture : captures_of(change.table))
+	{
+		if (change.has_new_key)
 			capture_note_key(capture);
+		if (change.changes_owner)
+			capture_check_sender(capture).raise_if_any(capture);
+		if (change.turns_trigger_off)
+			gap_note(capture, psprintf("a trigger of table %s was disabled", table_name(capture.source)));
+	}
 	if (OidIsValid(change.new_parent))
 		check_captures(captures_of(change.new_parent));
-	if (change.changes_owner)
-		for (const Capture &capture : captures_of(change.table))
-			capture_check_sender(capture).raise_if_any(capture);
 	if (is_partition_of(change.partition, change.table) != change.was_attached)
 		move_partition(change.table, change.partition, change.was_attached ? 'd' : 'c');
-	for (const auto &[capture, sum] : change.keys)
-		if (sum_of_keys(capture) != sum)
-			key_changes.raise_if_any(capture);
 }
 
 /* ---- other statements ---- */
@@ -264,43 +452,22 @@ after_create(const CreateStmt *statement)
 }
 
 void
-after_rename(const RenameStmt *statement)
+before_rename(Change *change, const RangeVar *relation, ObjectType type, const char *old_name)
 {
-	for (Capture &capture : captures_affected(table_named(statement->relation)))
-	{
-		const char *stored = capture_options_text(capture);
-
-		/* the old name stays, since a migration may give it to the column that replaces this one */
-		if (names_have(capture.columns, statement->subname) && !names_have(capture.columns, statement->newname))
-			capture.columns.append(statement->newname);
-		for (const char *&name : capture.partition_by)
-			if (strcmp(name, statement->subname) == 0)
-				name = statement->newname;
-		if (strcmp(capture_options_text(capture), stored) != 0)
-			capture_store(capture);
-	}
+	change->renames = true;
+	if (relation != nullptr)
+		watch_table(change, table_named(relation));
+	if (type == OBJECT_SCHEMA || type == OBJECT_TYPE || type == OBJECT_DOMAIN || type == OBJECT_COLLATION ||
+		type == OBJECT_EXTENSION || type == OBJECT_FUNCTION || type == OBJECT_ROUTINE || type == OBJECT_OPERATOR)
+		watch_names(change, type == OBJECT_SCHEMA ? old_name : "");
 }
 
-/* A new label is a new key for each row that has it. */
 void
-after_relabel(const AlterEnumStmt *statement)
+before_relabel(Change *change, const AlterEnumStmt *statement)
 {
-	const Oid type = typenameTypeId(nullptr, makeTypeNameFromNameList(statement->typeName));
-
-	for (const Capture &capture : captures_all())
-	{
-		/* ALTER TYPE locks no table, so this one may be gone */
-		Relation table = try_table_open(capture.source, AccessShareLock);
-
-		if (table == nullptr)
-			continue;
-		for (const Names &names : {capture.partition_by, primary_key_of(capture.source)})
-			for (const char *name : names)
-				if (const Oid own = get_atttype(capture.source, get_attnum(capture.source, name));
-					OidIsValid(own) && getBaseType(own) == type)
-					key_changes.raise_if_any(capture);
-		table_close(table, AccessShareLock);
-	}
+	change->renames = true;
+	watch_users_of_type(change, typenameTypeId(nullptr, makeTypeNameFromNameList(statement->typeName)));
+	watch_names(change, "");
 }
 
 void
@@ -314,13 +481,15 @@ after_reassign(const ReassignOwnedStmt *statement)
 			capture_check_sender(capture).raise_if_any(capture);
 }
 
-/* A restore creates these triggers by SQL. They push with the owner's rights, so the privilege TRIGGER is not enough. */
 void
-check_new_trigger(ObjectAccessType access, Oid class_id, Oid trigger)
+notice_object(ObjectAccessType access, Oid class_id, Oid object)
 {
+	if (access == OAT_DROP && running_change != nullptr)
+		watch_dropped(running_change, class_id, object);
 	if (access != OAT_POST_CREATE || class_id != TriggerRelationId)
 		return;
-	if (const Capture capture = capture_of_trigger(trigger, SnapshotSelf); capture.trigger == trigger)
+	/* A restore creates these by SQL. They push with the owner's rights, so the privilege TRIGGER is not enough. */
+	if (const Capture capture = capture_of_trigger(object, SnapshotSelf); capture.trigger == object)
 		check_table_owner(capture.source);
 }
 
@@ -329,10 +498,43 @@ is_about_tables(const Node *statement)
 {
 	return IsA(statement, AlterTableStmt) || IsA(statement, CreateStmt) || IsA(statement, CreateForeignTableStmt) ||
 		   IsA(statement, DropStmt) || IsA(statement, DropOwnedStmt) || IsA(statement, ReassignOwnedStmt) ||
+		   IsA(statement, RenameStmt) || IsA(statement, AlterObjectSchemaStmt) ||
 		   (IsA(statement, AlterEnumStmt) && ((const AlterEnumStmt *) statement)->oldVal != nullptr) ||
 		   (IsA(statement, CreateExtensionStmt) &&
-			strcmp(((const CreateExtensionStmt *) statement)->extname, "queen_cluster") == 0) ||
-		   (IsA(statement, RenameStmt) && ((const RenameStmt *) statement)->renameType == OBJECT_COLUMN);
+			strcmp(((const CreateExtensionStmt *) statement)->extname, "queen_cluster") == 0);
+}
+
+void
+before_statement(Change *change, Node *statement)
+{
+	if (IsA(statement, AlterTableStmt))
+		before_alter(change, (AlterTableStmt *) statement);
+	else if (IsA(statement, DropStmt) && ((const DropStmt *) statement)->removeType == OBJECT_INDEX)
+		check_dropped_indexes((const DropStmt *) statement);
+	else if (IsA(statement, DropStmt))
+		before_drop(tables_dropped((const DropStmt *) statement));
+	else if (IsA(statement, DropOwnedStmt))
+		before_drop(captured_tables_with(Anum_pg_class_relowner, roleSpecsToIds(((DropOwnedStmt *) statement)->roles)));
+	else if (const auto *rename = (const RenameStmt *) statement; IsA(statement, RenameStmt))
+		before_rename(change, rename->relation, rename->renameType, rename->subname);
+	else if (const auto *move = (const AlterObjectSchemaStmt *) statement; IsA(statement, AlterObjectSchemaStmt))
+		before_rename(change, move->relation, move->objectType, "");
+	else if (IsA(statement, AlterEnumStmt))
+		before_relabel(change, (const AlterEnumStmt *) statement);
+}
+
+void
+after_statement(const Change &change, const Node *statement)
+{
+	follow_change(change);
+	if (IsA(statement, AlterTableStmt))
+		after_alter(change);
+	else if (IsA(statement, ReassignOwnedStmt))
+		after_reassign((const ReassignOwnedStmt *) statement);
+	else if (IsA(statement, CreateExtensionStmt))
+		check_captures(captures_all());
+	else if (IsA(statement, CreateStmt) || IsA(statement, CreateForeignTableStmt))
+		after_create((const CreateStmt *) statement);
 }
 
 } // namespace
@@ -344,35 +546,33 @@ queen_table_changes(PlannedStmt *planned, const char *query, bool read_only_tree
 					ParamListInfo params, QueryEnvironment *environment, DestReceiver *dest,
 					QueryCompletion *completion)
 {
-	const bool matters = is_about_tables(planned->utilityStmt) && !XactReadOnly && OidIsValid(capture_function());
-	/* the server may scribble on the original */
-	Node *statement = matters ? (Node *) copyObjectImpl(planned->utilityStmt) : nullptr;
-	Alteration change = {};
+	if (!is_about_tables(planned->utilityStmt) || XactReadOnly || !OidIsValid(capture_function()))
+		return next_table_hook(planned, query, read_only_tree, context, params, environment, dest, completion);
 
-	if (matters && IsA(statement, AlterTableStmt))
-		change = before_alter((AlterTableStmt *) statement);
-	else if (matters && IsA(statement, DropStmt))
-		before_drop(tables_dropped((const DropStmt *) statement));
-	else if (matters && IsA(statement, DropOwnedStmt))
-		before_drop(captured_tables_with(Anum_pg_class_relowner, roleSpecsToIds(((DropOwnedStmt *) statement)->roles)));
-	next_table_hook(planned, query, read_only_tree, context, params, environment, dest, completion);
-	if (!matters || IsA(statement, DropStmt) || IsA(statement, DropOwnedStmt))
-		return;
+	auto *change = (Change *) palloc0(sizeof(Change));
+	auto *changed = (PlannedStmt *) copyObjectImpl(planned);
+
+	change->memory = CurrentMemoryContext;
+	before_statement(change, changed->utilityStmt);
+
+	Change *const outer = std::exchange(running_change, change);
+
+	PG_TRY();
+	{
+		next_table_hook(changed, query, true, context, params, environment, dest, completion);
+	}
+	PG_FINALLY();
+	{
+		running_change = outer;
+	}
+	PG_END_TRY();
 	CommandCounterIncrement();
+	/* the statement has dropped the extension */
+	if (!OidIsValid(capture_function()))
+		return;
 	/* DETACH PARTITION CONCURRENTLY ends in another transaction, which has no snapshot */
 	PushActiveSnapshot(GetLatestSnapshot());
-	if (IsA(statement, AlterTableStmt))
-		after_alter(change);
-	else if (IsA(statement, RenameStmt))
-		after_rename((const RenameStmt *) statement);
-	else if (IsA(statement, AlterEnumStmt))
-		after_relabel((const AlterEnumStmt *) statement);
-	else if (IsA(statement, ReassignOwnedStmt))
-		after_reassign((const ReassignOwnedStmt *) statement);
-	else if (IsA(statement, CreateExtensionStmt))
-		check_captures(captures_all());
-	else
-		after_create((const CreateStmt *) statement);
+	after_statement(*change, changed->utilityStmt);
 	PopActiveSnapshot();
 }
 }
@@ -380,7 +580,7 @@ queen_table_changes(PlannedStmt *planned, const char *query, bool read_only_tree
 void
 table_changes_init()
 {
-	object_changes_listen(check_new_trigger);
+	object_changes_listen(notice_object);
 	next_table_hook = ProcessUtility_hook != nullptr ? ProcessUtility_hook : standard_ProcessUtility;
 	ProcessUtility_hook = queen_table_changes;
 }

@@ -3,6 +3,8 @@
  *
  * Raises. Locks: those of a push. Runs in whichever process writes the table, as the writer.
  */
+#include <utility>
+
 #include "capture/sender.h"
 
 namespace queen
@@ -14,9 +16,45 @@ namespace
 /* What a trigger keeps for the rows of one statement. */
 struct CapturedStatement
 {
+	Capture capture;
+	bool is_open; /* an operation of the capture has been met */
 	bool applies;
 	Sender sender;
 };
+
+/* A row that an UPDATE has taken out of one partition, and is about to put into another. */
+struct RowMove
+{
+	Oid trigger;
+	CommandId command;
+};
+
+/* A table whose rows a TRUNCATE has sent, but not yet removed. */
+struct Truncation
+{
+	Oid table;
+	Oid file;
+	SubTransactionId in;
+};
+
+/* What the triggers of one transaction tell each other. */
+struct TriggerNews
+{
+	TransactionId transaction;
+	CommandId newest;
+	LocalArray<RowMove> moves;
+	LocalArray<Truncation> truncations;
+};
+
+TriggerNews *
+trigger_news()
+{
+	static constinit TriggerNews news = {};
+
+	if (news.transaction != GetTopTransactionId())
+		news = {GetTopTransactionId()};
+	return &news;
+}
 
 /*
  * Triggers fire when their statement ends, so the events of a statement that it has started, as from another trigger,
@@ -25,13 +63,61 @@ struct CapturedStatement
 bool
 may_be_overtaken()
 {
-	static constinit TransactionId transaction = InvalidTransactionId;
-	static constinit CommandId newest = FirstCommandId;
+	TriggerNews *news = trigger_news();
 	const CommandId own = GetActiveSnapshot()->curcid;
 
-	newest = transaction == GetTopTransactionId() ? Max(newest, own) : own;
-	transaction = GetTopTransactionId();
-	return newest > own;
+	news->newest = Max(news->newest, own);
+	return news->newest > own;
+}
+
+/* The server fires a deletion and then an insertion for a row that moves, and marks only the first. */
+const char *
+operation_of(const TriggerData *call, const Capture &capture)
+{
+	LocalArray<RowMove> &moves = trigger_news()->moves;
+	const RowMove own = {capture.trigger, GetActiveSnapshot()->curcid};
+	RowMove *found = std::ranges::find_if(
+		moves, [&](const RowMove &move) { return move.trigger == own.trigger && move.command == own.command; });
+	const bool was_moving = found != moves.end();
+
+	if (was_moving)
+		*found = moves.items[--moves.count];
+	if (TRIGGER_FIRED_BY_INSERT(call->tg_event))
+		return was_moving ? "update" : "insert";
+	if (TRIGGER_FIRED_BY_UPDATE(call->tg_event))
+		return "update";
+	if (capture.table == capture.source || !ItemPointerIndicatesMovedPartitions(&call->tg_trigtuple->t_data->t_ctid))
+		return "delete";
+	moves.reserve(moves.count + 1, TopTransactionContext);
+	moves.append(own);
+	return "update";
+}
+
+void
+send_truncation(Relation table)
+{
+	LocalArray<Truncation> &truncations = trigger_news()->truncations;
+
+	for (const Capture &capture : captures_of(RelationGetRelid(table)))
+		send_all_rows(capture, RelationGetRelid(table), 'd');
+	/* a table that is new in this subtransaction keeps its file */
+	if (table->rd_createSubid == GetCurrentSubTransactionId() || new_file_subid(table) == GetCurrentSubTransactionId())
+		return;
+	truncations.reserve(truncations.count + 1, TopTransactionContext);
+	truncations.append({RelationGetRelid(table), table->rd_rel->relfilenode, GetCurrentSubTransactionId()});
+}
+
+/* Another trigger of a TRUNCATE could add a row that then vanishes without an event. */
+void
+refuse_during_truncation(Relation table)
+{
+	for (const Truncation &truncation : trigger_news()->truncations)
+		if (truncation.table == RelationGetRelid(table) && truncation.file == table->rd_rel->relfilenode &&
+			SubTransactionIsActive(truncation.in))
+			ereport(ERROR, (errcode(ERRCODE_OBJECT_IN_USE),
+							errmsg("cannot write captured table \"%s\" while it is being truncated",
+								   RelationGetRelationName(table)),
+							errhint("Write it from an AFTER TRUNCATE trigger.")));
 }
 
 bool
@@ -55,7 +141,7 @@ send_correction(Sender *sender, Relation table, TupleTableSlot *row, bool said_e
 
 	present.open(sender->capture, table);
 	present.start(SnapshotSelf, present.key_of(row), BTEqualStrategyNumber);
-	if (present.next() && has_same_key(sender->format, row, present.slot))
+	if (present.next() && has_same_key(sender->format, row, present.slot) && sender->wants(present.slot))
 	{
 		if (!said_exists ||
 			(sender->capture.has("update") && !rows_are_identical(sender->format.columns, row, present.slot)))
@@ -92,15 +178,47 @@ statement_of(FunctionCallInfo fcinfo, const TriggerData *call)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(fcinfo->flinfo->fn_mcxt);
 		auto *statement = (CapturedStatement *) palloc0(sizeof(CapturedStatement));
-		const Capture capture = capture_of_trigger(call->tg_trigger->tgoid);
 
-		statement->applies = OidIsValid(capture.trigger) && capture_applies(capture);
-		if (statement->applies)
-			statement->sender.open(capture, call->tg_relation);
+		statement->capture = capture_of_trigger(call->tg_trigger->tgoid);
 		fcinfo->flinfo->fn_extra = statement;
 		MemoryContextSwitchTo(caller);
 	}
 	return (CapturedStatement *) fcinfo->flinfo->fn_extra;
+}
+
+void
+capture_row(FunctionCallInfo fcinfo, const TriggerData *call)
+{
+	CapturedStatement *statement = statement_of(fcinfo, call);
+	const Capture &capture = statement->capture;
+	const bool is_insert = TRIGGER_FIRED_BY_INSERT(call->tg_event);
+
+	if (!OidIsValid(capture.trigger) || (capture.operations.count > 0 && !capture.has(operation_of(call, capture))))
+		return;
+	if (!std::exchange(statement->is_open, true))
+	{
+		MemoryContext caller = MemoryContextSwitchTo(fcinfo->flinfo->fn_mcxt);
+
+		refuse_during_truncation(call->tg_relation);
+		statement->applies = capture_applies(capture);
+		if (statement->applies)
+			statement->sender.open_for_changes(capture, call->tg_relation);
+		MemoryContextSwitchTo(caller);
+	}
+	if (!statement->applies)
+		return;
+
+	/* a row that enters the condition is inserted, and one that leaves it is deleted */
+	const auto if_wanted = [&](TupleTableSlot *row) {
+		return row != nullptr && statement->sender.wants(row) ? row : nullptr;
+	};
+	TupleTableSlot *before = if_wanted(is_insert ? nullptr : call->tg_trigslot);
+	TupleTableSlot *after = if_wanted(is_insert									? call->tg_trigslot
+									  : TRIGGER_FIRED_BY_UPDATE(call->tg_event) ? call->tg_newslot
+																				: nullptr);
+
+	if (before != nullptr || after != nullptr)
+		send_change(&statement->sender, call->tg_relation, before, after);
 }
 
 } // namespace
@@ -118,22 +236,10 @@ queen_capture(PG_FUNCTION_ARGS)
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 						errmsg("queen.capture() can only be called by the triggers of a capture"),
 						errhint("Use queen.declare_capture().")));
-
-	const TriggerEvent event = call->tg_event;
-	const bool is_insert = TRIGGER_FIRED_BY_INSERT(event);
-	const bool is_update = TRIGGER_FIRED_BY_UPDATE(event);
-
-	if (TRIGGER_FIRED_BY_TRUNCATE(event))
-		for (const Capture &capture : captures_of(RelationGetRelid(call->tg_relation)))
-			send_all_rows(capture, RelationGetRelid(call->tg_relation), 'd');
-	else if (CapturedStatement *statement = statement_of(fcinfo, call);
-			 statement->applies && statement->sender.capture.has(is_insert	 ? "insert"
-																 : is_update ? "update"
-																			 : "delete"))
-		send_change(&statement->sender, call->tg_relation, is_insert ? nullptr : call->tg_trigslot,
-					is_insert	? call->tg_trigslot
-					: is_update ? call->tg_newslot
-								: nullptr);
+	if (TRIGGER_FIRED_BY_TRUNCATE(call->tg_event))
+		send_truncation(call->tg_relation);
+	else
+		capture_row(fcinfo, call);
 	return (Datum) 0;
 }
 

@@ -199,6 +199,13 @@ printed_size(StoredValue value, Size limit)
 	return measure({value}, limit).size;
 }
 
+bool
+jsonb_may_be_nested(const Jsonb *value, int levels)
+{
+	return VARSIZE(value) <= surely_printable ||
+		   measure_value(stored_value(value), false).depth + levels <= max_printable_depth;
+}
+
 void
 message_check_printable(StoredValue content, StoredValue headers)
 {

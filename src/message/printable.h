@@ -59,6 +59,9 @@ inline constexpr Size surely_printable = Size{16} << 10;
 /* An upper bound on the size of a value as text. It is a close one if it exceeds `limit`. */
 Size printed_size(StoredValue value, Size limit);
 
+/* Would a jsonb still be readable so many levels deep in a message? */
+bool jsonb_may_be_nested(const Jsonb *value, int levels);
+
 /* For each new message. Includes message_check_size. */
 void message_check_printable(StoredValue content, StoredValue headers);
 

@@ -361,6 +361,39 @@ is_stored(const FormData_pg_attribute *column)
 	return column->attnum > 0 && !column->attisdropped;
 }
 
+/* Does this part of ALTER TABLE compute a generated column anew? 17 added that. */
+inline bool
+sets_expression([[maybe_unused]] const AlterTableCmd *command)
+{
+#if PG_VERSION_NUM >= 170000
+	return command->subtype == AT_SetExpression;
+#else
+	return false;
+#endif
+}
+
+/* The subtransaction that has given a table a new file. 16 renamed it. */
+inline SubTransactionId
+new_file_subid(Relation table)
+{
+#if PG_VERSION_NUM >= 160000
+	return table->rd_newRelfilelocatorSubid;
+#else
+	return table->rd_newRelfilenodeSubid;
+#endif
+}
+
+/* expression_tree_walker, whose callback has a prototype since 16 */
+inline bool
+walk_expression(Node *node, bool (*walker)(Node *, void *), void *context)
+{
+#if PG_VERSION_NUM >= 160000
+	return expression_tree_walker(node, walker, context);
+#else
+	return expression_tree_walker(node, (bool (*)())(void (*)()) walker, context);
+#endif
+}
+
 /* Including custom ones. Since 16 it is a copy, in the current memory context. */
 inline std::span<config_generic *>
 all_settings()

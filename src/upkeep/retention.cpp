@@ -9,6 +9,7 @@
 #include "upkeep/retention.h"
 
 #include "hotlist/xact_notes.h"
+#include "capture/capture.h"
 #include "log/catalog/groups.h"
 #include "log/segments/cursors.h"
 #include "log/segments/partition_lock.h"
@@ -266,6 +267,9 @@ expire(TrimStep *step, Trim *trim)
 	used_at = Max(used_at, partition.created_at);
 	if (used_at >= rules->unused)
 		leave(trim, reached_at(rules, rules->unused, used_at), false);
+	/* a writer of a captured table would have to wait for the transaction that creates it again */
+	else if (capture_uses_partition(step->queue, partition.name))
+		leave(trim, reached_at(rules, rules->unused, rules->now), false);
 	/* partition_expire would wait for these. It takes them again, and keeps them if it succeeds */
 	else if (lock_appends(step, trim) && take_lock(step, trim, LockClass::append, log_row))
 	{

@@ -132,6 +132,8 @@ segment_blob(std::span<const core::Frame> frames, int level)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not encode a segment: %s", core::status_name(status))));
 	Assert(size <= bound);
+	/* the row and its TOAST chunks are further copies */
+	pfree(memory.raw.data());
 	SET_VARSIZE(blob, VARHDRSZ + size);
 	return PointerGetDatum(blob);
 }

@@ -61,6 +61,9 @@ struct Agenda
 	std::atomic<bool> has_job_news;
 	std::atomic<core::Micros> jobs_awaited_until;
 
+	/* for capture/resend */
+	std::atomic<bool> has_new_resend;
+
 	/* for upkeep/retention_watch: since when the partition that has waited longest is due; 0: none is */
 	std::atomic<TimestampTz> retention_due_since;
 

@@ -14,12 +14,21 @@ namespace queen
 constexpr LOCKMODE to_load = ShareLock;
 constexpr LOCKMODE to_work = RowExclusiveLock;
 
+static constinit bool is_loading = false;
+
 void
 loading_begin()
 {
 	const LOCKTAG tag = lock_tag(LockClass::load, 0);
 
 	(void) LockAcquire(&tag, to_load, true, false);
+	is_loading = true;
+}
+
+bool
+loading_here()
+{
+	return is_loading;
 }
 
 bool

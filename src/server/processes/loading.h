@@ -18,8 +18,11 @@ void loading_begin();
 /* Block new loads until the transaction ends. Returns false at once if a load is in progress. */
 bool loading_hold_off();
 
-/* Is a load in progress? */
+/* Is a load in progress in another session? */
 bool loading_now();
+
+/* Or in this one? */
+bool loading_here();
 
 } // namespace queen
 

@@ -57,6 +57,7 @@ enum class TransactionStage : int
 	consumers,
 	workers,
 	handlers,
+	resends,
 	rollup,			/* the last to write: only its row locks are held through the fsync */
 	altered_tables, /* fires users' triggers on what the others have written */
 	agenda,

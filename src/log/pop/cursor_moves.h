@@ -1,8 +1,8 @@
 /*
- * cursor_moves.h: moving a group's cursors from outside the group, for seek and skip. All functions raise.
+ * cursor_moves.h: moving a group's cursors from outside the group, for seek, skip and rebuild. All functions raise.
  */
-#ifndef QUEEN_ADMIN_CURSOR_MOVES_H
-#define QUEEN_ADMIN_CURSOR_MOVES_H
+#ifndef QUEEN_LOG_POP_CURSOR_MOVES_H
+#define QUEEN_LOG_POP_CURSOR_MOVES_H
 
 #include "log/catalog/groups.h"
 #include "log/segments/positions.h"
@@ -23,6 +23,9 @@ struct CursorMoves
 
 /* Read the arguments queue and consumer_group, check the admin's right, and open the tables. 42704, 42809. */
 void cursor_moves_open(CursorMoves *moves, FunctionCallInfo fcinfo, const char *hint_for_kind);
+
+/* The same if its queue and group are set. */
+void cursor_moves_open(CursorMoves *moves);
 void cursor_moves_close(CursorMoves *moves);
 
 /* Lock the group's cursor, waiting if necessary, or begin to create it. Returns true if it is new. */

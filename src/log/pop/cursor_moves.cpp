@@ -3,7 +3,7 @@
  *
  * Raises. Waits for and locks cursors. Works at every isolation level.
  */
-#include "admin/cursor_moves.h"
+#include "log/pop/cursor_moves.h"
 
 #include "hotlist/xact_notes.h"
 #include "limits/admission.h"
@@ -24,6 +24,12 @@ cursor_moves_open(CursorMoves *moves, FunctionCallInfo fcinfo, const char *hint_
 	queue_get_log(setting_tenant(), queue_name, hint_for_kind, &moves->queue);
 	if (!group_find(moves->queue.queue_id, group_name, &moves->group))
 		raise_unknown_group(moves->queue.name, group_name);
+	cursor_moves_open(moves);
+}
+
+void
+cursor_moves_open(CursorMoves *moves)
+{
 	xact_notes_set_changed();
 	segment_table_open(&moves->segments);
 	era_open(&moves->cursors, &cursor_table);

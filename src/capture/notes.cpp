@@ -1,0 +1,159 @@
+/*
+ * notes.cpp: see notes.h.
+ *
+ * Raises. Locks: the rows that it changes. Runs in backends and workers.
+ */
+#include "capture/notes.h"
+
+#include "log/catalog/groups.h"
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Columns of queen.dismissals, from 0. */
+enum NoteColumn : int
+{
+	note_col_queue_id,
+	note_col_key,
+	note_col_at,
+	note_col_weight,
+	note_col_code,
+	note_col_json,
+	note_cols,
+};
+
+constexpr const char *note_codes[] = {"gap of a capture", "resend of a capture"};
+
+void
+open_notes(IndexScan *scan, LOCKMODE mode)
+{
+	index_scan_open(scan, Table::dismissals, {note_col_queue_id + 1, note_col_key + 1}, mode);
+}
+
+void
+gap_store(Gap gap)
+{
+	StringInfo json = makeStringInfo();
+
+	appendStringInfo(json, "{\"cause\": %s", json_string(gap.cause));
+	append_names(json, "rebuilt", gap.rebuilt);
+	appendStringInfoChar(json, '}');
+	gap.note.json = json->data;
+	note_store(gap.note);
+}
+
+} // namespace
+
+LocalArray<CaptureNote>
+notes_read(NoteKind kind, int64 queue_id)
+{
+	LocalArray<CaptureNote> notes = {};
+	IndexScan scan;
+
+	open_notes(&scan, AccessShareLock);
+	if (queue_id != 0)
+		index_scan_start(&scan, {queue_id});
+	else
+		index_scan_start(&scan, {});
+	while (index_scan_next(&scan))
+		if (strcmp(slot_cstring(scan.slot, note_col_code), note_codes[(int) kind]) == 0)
+			notes.append({kind, slot_int8(scan.slot, note_col_queue_id), slot_int8(scan.slot, note_col_key),
+						  slot_int8(scan.slot, note_col_at), slot_cstring(scan.slot, note_col_json),
+						  row_is_own(scan.slot)});
+	index_scan_close(&scan);
+	return notes;
+}
+
+void
+note_store(const CaptureNote &note)
+{
+	const int64 key = note.key != 0 ? note.key : pg_prng_int64(&pg_global_prng_state) | 1;
+	const Datum values[note_cols] = {Int64GetDatum(note.queue_id),
+									 Int64GetDatum(key),
+									 TimestampTzGetDatum(note.at),
+									 Int64GetDatum(0),
+									 CStringGetTextDatum(note_codes[(int) note.kind]),
+									 CStringGetTextDatum(note.json)};
+	const bool nulls[note_cols] = {};
+	ItemPointerData tid;
+	IndexScan scan;
+
+	open_notes(&scan, RowExclusiveLock);
+	if (note.key == 0)
+		insert_row(scan.table, note_cols, values, nulls);
+	else if (find_and_lock_row(scan.table, scan.index, {note.queue_id, key}, LockTupleExclusive,
+							   [&](TupleTableSlot *slot) { tid = slot->tts_tid; }))
+		update_row(scan.table, tid, note_cols, values, nulls);
+	index_scan_close(&scan);
+}
+
+void
+note_delete(const CaptureNote &note)
+{
+	IndexScan scan;
+
+	open_notes(&scan, RowExclusiveLock);
+	if (index_scan_first(&scan, {note.queue_id, note.key}))
+		(void) delete_row_unless_locked(scan.table, &scan.slot->tts_tid, scan.snapshot);
+	index_scan_close(&scan);
+	CommandCounterIncrement();
+}
+
+LocalArray<Gap>
+gaps_read(int64 queue_id)
+{
+	constexpr JsonField fields[] = {{"cause", TEXTOID}, {"rebuilt", JSONBOID}};
+	LocalArray<Gap> gaps = {};
+
+	for (const CaptureNote &note : notes_read(NoteKind::gap, queue_id))
+	{
+		NullableDatum values[lengthof(fields)];
+
+		json_object_read(DatumGetJsonbP(jsonb_parse(note.json)), "gap", fields, values);
+		gaps.append(
+			{note, values[0].isnull ? "" : TextDatumGetCString(values[0].value), names_option(values[1], "rebuilt")});
+	}
+	return gaps;
+}
+
+/* Each transaction adds its own, since a rebuild that begins before its commit must not close it. */
+void
+gap_note(const Capture &capture, const char *cause)
+{
+	QueueRow queue;
+
+	if (!queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
+		return;
+	for (const Gap &gap : gaps_read(queue.queue_id))
+	{
+		if (strcmp(gap.cause, cause) == 0 && gap.note.is_own)
+			return;
+		if (strcmp(gap.cause, cause) == 0)
+			note_delete(gap.note);
+	}
+	gap_store({{NoteKind::gap, queue.queue_id, 0, GetCurrentTimestamp()}, cause});
+}
+
+void
+gaps_close(int64 queue_id, const char *group, const LocalArray<int64> &keys)
+{
+	int count;
+	const GroupRow *groups = group_list(queue_id, nullptr, &count);
+
+	for (Gap &gap : gaps_read(queue_id))
+	{
+		if (std::ranges::count(keys, gap.note.key) == 0 || names_have(gap.rebuilt, group))
+			continue;
+		gap.rebuilt.append(group);
+		gap_store(gap);
+		if (std::all_of(groups, groups + count, [&](const GroupRow &row) { return names_have(gap.rebuilt, row.name); }))
+			note_delete(gap.note);
+	}
+}
+
+} // namespace queen
