@@ -161,6 +161,13 @@ groups:
           summary: "Jobs of queue {{ $labels.queue }} have ended without reading their signals"
           description: "queen.list_problems() names them. Send again what still matters, and call queen.dismiss_problem()."
 
+      - alert: QueenCopyIsWrong
+        expr: max without (code) (queen:problems{code=~"capture_.*"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Copies of a table that is captured into queue {{ $labels.queue }} may be wrong"
+          description: "queen.list_problems() says why, and whether they need queen.rebuild()."
+
       - alert: QueenWorkHangs
         expr: |
           max without (code) (queen:problems{code="long_running"}) > 0

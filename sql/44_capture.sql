@@ -36,9 +36,9 @@ RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_re
 COMMENT ON FUNCTION queen.rebuild(text, text, jsonb) IS
 'Has a group empty its copy and get all rows again, in the background after the commit. You must own the tables that are captured into the queue, and be a consumer for the group (42501).';
 
-CREATE FUNCTION queen.event_row(base anyelement, event jsonb)
+CREATE FUNCTION queen.event_row(base anyelement, event jsonb, options jsonb DEFAULT NULL)
 RETURNS anyelement LANGUAGE C STABLE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_event_row';
-COMMENT ON FUNCTION queen.event_row(anyelement, jsonb) IS
+COMMENT ON FUNCTION queen.event_row(anyelement, jsonb, jsonb) IS
 'Returns the "after" of a captured event, or else its "before", as a row of the type of "base"; null if it has neither. It is like jsonb_populate_record, but restores what JSON cannot express.';
 
 CREATE FUNCTION queen.list_captures(options jsonb DEFAULT NULL, OUT source regclass, OUT queue text, OUT options jsonb, OUT problem text)

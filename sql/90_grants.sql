@@ -133,7 +133,7 @@ GRANT SELECT ON queen.pg_stat_queen_timers TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_workers TO pg_monitor;
 
 -- These read only their arguments, or the caller's own rights.
-GRANT EXECUTE ON FUNCTION queen.optional, queen.job_type, queen.job_arguments, queen.error_cause, queen.has_right TO PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.optional, queen.job_type, queen.job_arguments, queen.error_cause, queen.event_row, queen.has_right TO PUBLIC;
 
 -- A handler's connection may have been granted queen.complete or queen.ack by hand. Without a valid lease, this tells nothing.
 GRANT EXECUTE ON FUNCTION queen.check_lease TO PUBLIC;

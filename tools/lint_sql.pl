@@ -118,7 +118,7 @@ foreach my $file (@ARGV)
 			found(0, "$file:$at", $name) unless $commits{$name} || $s =~ /\bSET\s+search_path\b/i;
 		}
 		# these show nothing that the caller does not know, and "queen ls" needs them for roles that were granted list_jobs by hand
-		my $reads_no_data = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.optional, queen\.job_type, queen\.job_arguments, queen\.error_cause, queen\.has_right TO PUBLIC\s*;?\s*$/;
+		my $reads_no_data = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.optional, queen\.job_type, queen\.job_arguments, queen\.error_cause, queen\.event_row, queen\.has_right TO PUBLIC\s*;?\s*$/;
 		# this one changes nothing, and answers only the holder of a lease
 		my $needs_lease = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.check_lease TO PUBLIC\s*;?\s*$/;
 		found(1, "$file:$at") if !$reads_no_data && !$needs_lease && $s =~ /^\s*GRANT\b.*\bTO\b[^;]*\bPUBLIC\b/is;

@@ -6,6 +6,7 @@
 #include "capture/output_settings.h"
 #include "server/calls/errors.h"
 #include "server/calls/json.h"
+#include "server/calls/json_fields.h"
 
 namespace queen
 {
@@ -99,10 +100,12 @@ with_exact_values(Oid type, NullableDatum base, Jsonb *exact, Jsonb **row)
 
 QUEEN_FUNCTION(queen_event_row)
 
-/* queen.event_row(base anyelement, event jsonb) returns anyelement */
+/* queen.event_row(base anyelement, event jsonb, options) returns anyelement */
 Datum
 queen_event_row(PG_FUNCTION_ARGS)
 {
+	check_no_options(fcinfo);
+
 	RowReader *reader = reader_of(fcinfo);
 	Jsonb *event = PG_ARGISNULL(1) ? nullptr : PG_GETARG_JSONB_P(1);
 	const JsonbValue *after = jsonb_member(event, "after");

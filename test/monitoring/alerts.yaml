@@ -582,6 +582,8 @@ tests:
       - {series: 'queen_problem_open{queue="c", code="paused", severity="notice"}', values: '1x40'}
       - {series: 'queen_problem_open{queue="d", consumer_group="billing", code="unread_deleted", severity="warning"}', values: '1x20 0x20'}
       - {series: 'queen_problem_open{queue="g", code="unread_signals", severity="warning"}', values: '1x20 0x20'}
+      - {series: 'queen_problem_open{queue="h", consumer_group="copy", code="capture_gap", severity="critical"}', values: '1x20 0x20'}
+      - {series: 'queen_problem_open{queue="i", code="capture_resend", severity="notice"}', values: '1x40'}
     promql_expr_test:
       - expr: *firing
         eval_time: 20m
@@ -592,4 +594,5 @@ tests:
           - {labels: '{alertname="QueenPausedWorkPilesUp"}', value: 1}
           - {labels: '{alertname="QueenUnreadEventsWereDeleted"}', value: 1}
           - {labels: '{alertname="QueenSignalsWereNotRead"}', value: 1}
+          - {labels: '{alertname="QueenCopyIsWrong"}', value: 1}
       - {expr: *firing, eval_time: 24m, exp_samples: []}

@@ -43,7 +43,7 @@ SELECT p.oid::regprocedure FROM pg_proc p JOIN members m USING (oid) JOIN pg_lan
 WHERE lanname = 'c' AND (proconfig IS NOT NULL OR prosecdef);
 -- Except for the pure functions, nothing runs in a parallel worker, nothing is folded or skipped by the planner, nothing is strict (NULL is an error).
 SELECT p.oid::regprocedure FROM pg_proc p JOIN members m USING (oid)
-WHERE (proparallel <> 'u' OR provolatile <> 'v') AND proname NOT IN ('optional', 'bucket', 'idempotency_key', 'step_key', 'job_type', 'job_arguments', 'error_cause', 'list_reader_rights') OR proisstrict OR proleakproof;
+WHERE (proparallel <> 'u' OR provolatile <> 'v') AND proname NOT IN ('optional', 'bucket', 'idempotency_key', 'step_key', 'job_type', 'job_arguments', 'error_cause', 'event_row', 'list_reader_rights') OR proisstrict OR proleakproof;
 
 -- No parameter bears a name that must be quoted, and no two functions differ in types only.
 SELECT p.oid::regprocedure, a FROM pg_proc p JOIN members m USING (oid), unnest(proargnames) a WHERE quote_ident(a) <> a;

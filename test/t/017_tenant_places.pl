@@ -38,7 +38,7 @@ sub reached
 # Procedures cannot run in any of the places, and the results of the others are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
 my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'wait_job', 'wait_results', 'worker_wait', 'run_handlers', 'list_rights', 'hotlist_reseed', 'idempotency_key',
-	'optional', 'step_key', 'job_type', 'job_arguments', 'error_cause', 'has_right', 'check_lease')});
+	'optional', 'step_key', 'job_type', 'job_arguments', 'error_cause', 'event_row', 'has_right', 'check_lease')});
 my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected
@@ -152,7 +152,7 @@ SKIP:
 is($sql->(q{SELECT string_agg(relname, ' ') FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind <> 'v' AND has_any_column_privilege('ta', oid, 'SELECT')}),
 	'', "a tenant's admin may read no table or sequence");
 is($sql->(q{SELECT string_agg(routine, ' ') FROM queen.list_rights() WHERE (right_of = 'owner') = (routine IN (SELECT routine FROM calls))
-	AND routine !~ 'capture|backfill|deleted_until'}),
+	AND routine !~ 'capture|backfill|rebuild|deleted_until'}),
 	'', "the routines that were not called are the owner's");
 
 $sql->(q{SELECT queen.configure('of B', '{"retention": "1 second"}'), queen.push('of B', '1', 'of B')}, 'tb');
@@ -280,7 +280,7 @@ SELECT DISTINCT p.proname::text AS routine,
 				WHEN p.proname = 'cancel_jobs' THEN '''ready''' WHEN p.proname IN ('retry_dead', 'delete_dead') THEN 'before => ''infinity'''
 				WHEN p.proname = 'follow' THEN format('after => %L', t.position) END)) AS call
 FROM tenants t, pg_proc p LEFT JOIN LATERAL unnest(p.proargnames) WITH ORDINALITY a (name, i) ON a.i <= p.pronargs - p.pronargdefaults
-WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE') AND p.proname !~ '^(stat_|demand|throughput|list_problems|list_blocked|(list|sum)_.*_stats|.*capture|backfill|deleted_until)' -- see 102_own_statistics, 166_problems and 336_capture_rights
+WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE') AND p.proname !~ '^(stat_|demand|throughput|list_problems|list_blocked|(list|sum)_.*_stats|.*capture|backfill|rebuild|deleted_until)' -- see 102_own_statistics, 166_problems and 336_capture_rights
 GROUP BY t.name, t.position, p.oid;
 
 -- Results that carry no mark are recognized by what each tenant gets itself.
