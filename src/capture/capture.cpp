@@ -338,13 +338,16 @@ triggers_on(Oid table)
 	TableTriggers found = {};
 
 	each_trigger(TriggerRelidNameIndexId, Anum_pg_trigger_tgrelid, table, [&](Form_pg_trigger row, auto...) {
+		const char *name = pstrdup(NameStr(row->tgname));
 		const bool fires = row->tgenabled == TRIGGER_FIRES_ALWAYS || row->tgenabled == TRIGGER_FIRES_ON_ORIGIN;
 
 		found.is_captured |= TRIGGER_FOR_ROW(row->tgtype) != 0;
-		found.fires_on_truncate |= !TRIGGER_FOR_ROW(row->tgtype) && fires;
-		if (!TRIGGER_FOR_ROW(row->tgtype))
-			found.on_truncate = row->oid;
-		(fires ? found.enabled : found.disabled).append(pstrdup(NameStr(row->tgname)));
+		(fires ? found.enabled : found.disabled).append(name);
+		if (TRIGGER_FOR_ROW(row->tgtype))
+			return;
+		found.on_truncate = row->oid;
+		found.truncate_name = name;
+		found.fires_on_truncate |= fires;
 	});
 	return found;
 }
@@ -389,6 +392,13 @@ leaves_of(Oid table, LOCKMODE mode)
 			for (const Oid leaf : leaves_of(lfirst_oid(cell), mode))
 				leaves.append(leaf);
 	return leaves;
+}
+
+void
+capture_lock_senders(const Capture &capture)
+{
+	LockRelationOid(capture.source, ExclusiveLock);
+	(void) leaves_of(capture.source, ExclusiveLock);
 }
 
 const char *

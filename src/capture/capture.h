@@ -109,6 +109,7 @@ struct TableTriggers
 {
 	bool is_captured;
 	Oid on_truncate;
+	const char *truncate_name = "";
 	bool fires_on_truncate;
 	Names enabled;
 	Names disabled;
@@ -121,6 +122,9 @@ bool capture_is_enabled(const Capture &capture);
 
 /* The table itself, or those of its partitions at any level that hold rows. */
 LocalArray<Oid> leaves_of(Oid table, LOCKMODE mode = NoLock);
+
+/* Wait for the table's writers and walks, and keep new ones out. */
+void capture_lock_senders(const Capture &capture);
 
 /* With its schema, and quoted. */
 const char *table_name(Oid table);

@@ -56,7 +56,7 @@ check_columns(const Capture &capture)
 	{
 		if (has_stored_column(capture.source, alias.old_name))
 			ereport(ERROR,
-					(errcode(ERRCODE_DUPLICATE_COLUMN),
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 					 errmsg("table \"%s\" still has a column \"%s\"", get_rel_name(capture.source), alias.old_name),
 					 errhint("Leave it out of option \"renamed\".")));
 		renamed.append(alias.name);
@@ -78,6 +78,22 @@ check_actor(const char *name)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("invalid value for option \"actor\": \"%s\"", excerpt(name)),
 						errhint("Name a setting that each role may read, such as \"app.user_id\".")));
+}
+
+/* As declare_capture takes them. */
+const char *
+listed_options(Capture capture)
+{
+	const Names stored = std::exchange(capture.columns, {});
+
+	for (const char *name : stored)
+		if (has_stored_column(capture.source, name))
+			capture.columns.append(name);
+	/* no columns would mean all */
+	if (stored.count > 0 && capture.columns.count == 0)
+		capture.columns = capture.partition_by;
+	capture.former_names = {};
+	return capture_options_text(capture);
 }
 
 /* A call of declare_capture. */
@@ -128,8 +144,8 @@ read_declaration(FunctionCallInfo fcinfo, Name queue)
 				 errdetail("New events of a row could overtake its earlier ones."),
 				 errhint("Let the consumers catch up, then drop the capture and declare it in one transaction.")));
 	return {stored, wanted,
-			!exists || strcmp(capture_options_text(wanted), capture_options_text(stored)) != 0 ||
-				stored.firing != wanted.firing || !capture_is_enabled(stored)};
+			!exists || strcmp(capture_options_text(wanted), listed_options(stored)) != 0 ||
+				stored.former_names.count > 0 || stored.firing != wanted.firing || !capture_is_enabled(stored)};
 }
 
 /*
@@ -137,16 +153,16 @@ read_declaration(FunctionCallInfo fcinfo, Name queue)
  * Delete the rows that leave the capture by it.
  */
 void
-apply_condition(const Declaration &declaration, LOCKMODE mode)
+apply_condition(const Declaration &declaration)
 {
 	const auto &[stored, wanted, is_changed] = declaration;
 
 	if (wanted.where == nullptr || is_same_text(wanted.where, stored.where))
 		return;
-	LockRelationOid(wanted.source, mode);
-	for (const Oid leaf : leaves_of(wanted.source, mode))
+	LockRelationOid(wanted.source, AccessShareLock);
+	for (const Oid leaf : leaves_of(wanted.source, AccessShareLock))
 	{
-		Relation rows = table_open(leaf, mode);
+		Relation rows = table_open(leaf, AccessShareLock);
 		const bool deletes = OidIsValid(stored.trigger) && wanted.has("update");
 		RowFilter earlier = {};
 		Sender sender;
@@ -204,22 +220,6 @@ problem_of(const Capture &capture)
 	return resends.count > 0 && count > 0 ? "its rows are being sent again" : nullptr;
 }
 
-/* As declare_capture takes them. */
-const char *
-listed_options(Capture capture)
-{
-	const Names stored = std::exchange(capture.columns, {});
-
-	for (const char *name : stored)
-		if (has_stored_column(capture.source, name))
-			capture.columns.append(name);
-	/* no columns would mean all */
-	if (stored.count > 0 && capture.columns.count == 0)
-		capture.columns = capture.partition_by;
-	capture.former_names = {};
-	return capture_options_text(capture);
-}
-
 /* Without the locks, a table that is being altered or dropped would look broken. */
 void
 list_capture(FunctionCallInfo fcinfo, const Capture &found)
@@ -263,7 +263,9 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 	if (is_changed)
 	{
 		if (!OidIsValid(stored.trigger))
-			apply_condition(declaration, AccessShareLock);
+			apply_condition(declaration);
+		else
+			capture_lock_senders(stored);
 		LockRelationOid(wanted.source, ShareRowExclusiveLock);
 		declaration = read_declaration(fcinfo, queue);
 	}
@@ -274,7 +276,8 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 	if (OidIsValid(stored.trigger))
 	{
 		keep_problem(stored, capture_check_triggers(stored));
-		apply_condition(declaration, ShareRowExclusiveLock);
+		capture_lock_senders(stored);
+		apply_condition(declaration);
 		shape_follow_values(shape_of(stored), wanted, {});
 	}
 	else

@@ -18,7 +18,7 @@ namespace
 struct RowReader
 {
 	Oid type;
-	bool has_money;
+	uint32 settings;
 	FmgrInfo populate;
 };
 
@@ -38,7 +38,7 @@ reader_of(FunctionCallInfo fcinfo)
 
 	auto *reader = (RowReader *) MemoryContextAlloc(function->fn_mcxt, sizeof(RowReader));
 
-	*reader = {type, (output_settings_of(type) & setting_of_money) != 0};
+	*reader = {type, output_settings_of(type) & settings_of_input};
 	fmgr_info_cxt(F_JSONB_POPULATE_RECORD, &reader->populate, function->fn_mcxt);
 	fmgr_info_set_expr(function->fn_expr, &reader->populate);
 	return (RowReader *) (function->fn_extra = reader);
@@ -120,8 +120,9 @@ queen_event_row(PG_FUNCTION_ARGS)
 	if (row == nullptr)
 		PG_RETURN_NULL();
 
-	const char *locale = reader->has_money ? string_in(object_in(event, "source"), "lc_monetary") : nullptr;
-	const int level = output_settings_fix(reader->has_money ? setting_of_money : 0, locale != nullptr ? locale : "C");
+	const char *locale =
+		(reader->settings & setting_of_money) != 0 ? string_in(object_in(event, "source"), "lc_monetary") : nullptr;
+	const int level = output_settings_fix(reader->settings, locale != nullptr ? locale : "C");
 
 	InitFunctionCallInfoData(*call, &reader->populate, 2, InvalidOid, nullptr, nullptr);
 	call->args[0] = fcinfo->args[0];

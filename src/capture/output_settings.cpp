@@ -14,6 +14,7 @@ namespace
 {
 
 constexpr Oid money_types[] = {MONEYOID};
+constexpr Oid xml_types[] = {XMLOID};
 constexpr Oid float_types[] = {FLOAT4OID, FLOAT8OID,  POINTOID, LSEGOID,  PATHOID,
 							   BOXOID,	  POLYGONOID, LINEOID,	CIRCLEOID};
 constexpr Oid time_types[] = {TIMESTAMPTZOID, TIMESTAMPOID, DATEOID};
@@ -22,7 +23,7 @@ constexpr Oid name_types[] = {REGCLASSOID,	   REGTYPEOID,	   REGPROCOID,	   REGP
 							  REGCOLLATIONOID, REGROLEOID,	   REGNAMESPACEOID};
 constexpr Oid other_types[] = {INTERVALOID, BYTEAOID};
 
-/* The settings that output functions read, and the types that do so. Only a condition depends on the last three. */
+/* The settings that output and input functions read, and the types that do so. The last two are for conditions. */
 constexpr struct
 {
 	const char *name;
@@ -30,6 +31,8 @@ constexpr struct
 	std::span<const Oid> types;
 } output_settings[] = {
 	{"lc_monetary", nullptr, money_types},
+	{"array_nulls", "on"},
+	{"xmloption", "content", xml_types},
 	{"extra_float_digits", "1", float_types},
 	{"TimeZone", "UTC", time_types},
 	{"DateStyle", "ISO, MDY", time_types},
@@ -39,10 +42,9 @@ constexpr struct
 	{"quote_all_identifiers", "off", name_types},
 	{"standard_conforming_strings", "on"},
 	{"transform_null_equals", "off"},
-	{"array_nulls", "on"},
 };
 
-constexpr uint32 setting_of_floats = 2;
+constexpr uint32 setting_of_floats = 8;
 
 } // namespace
 
@@ -52,6 +54,8 @@ output_settings_of(Oid type)
 	/* an extension's type may print floating-point numbers */
 	uint32 settings = type >= FirstNormalObjectId ? setting_of_floats : 0;
 
+	if (type_is_array(type))
+		settings |= setting_of_arrays;
 	for (Size i = 0; i < lengthof(output_settings); i++)
 		if (std::ranges::count(output_settings[i].types, type) > 0)
 			settings |= 1U << i;

@@ -11,6 +11,8 @@ namespace queen
 
 /* One bit for each setting. */
 inline constexpr uint32 setting_of_money = 1;
+inline constexpr uint32 setting_of_arrays = 2;
+inline constexpr uint32 settings_of_input = 7; /* these two and xmloption: all that reading the output depends on */
 
 /* Those that the output of a base type and its parts reads. */
 uint32 output_settings_of(Oid type);

@@ -146,10 +146,11 @@ new_resend(const QueueRow *queue, const char *group)
 
 constinit bool has_requested = false;
 
+/* After a rollback, the keeper looks in vain. */
 void
-wake_keeper(bool committed)
+wake_keeper()
 {
-	if (Agenda *agenda = std::exchange(has_requested, false) && committed ? agenda_here() : nullptr)
+	if (Agenda *agenda = std::exchange(has_requested, false) ? agenda_here() : nullptr)
 	{
 		agenda->has_new_resend = true;
 		agenda_request(agenda, WorkerKind::keeper);
@@ -159,7 +160,7 @@ wake_keeper(bool committed)
 void
 request(const Resend &resend)
 {
-	static constexpr TransactionParticipant participant = {.ended = wake_keeper};
+	static constexpr TransactionParticipant participant = {.released = wake_keeper};
 
 	resend_store(resend);
 	transaction_join(TransactionStage::resends, &participant);

@@ -187,13 +187,13 @@ RowWalk::send_next(const Capture &capture, const char *group)
 	leaf = next;
 
 	Relation table = try_table_open((Oid) next, RowShareLock);
-	const auto is_ours = [&](const Capture &found) { return found.trigger == capture.trigger; };
+	const LocalArray<Capture> captures = table != nullptr ? captures_of((Oid) next) : LocalArray<Capture>{};
+	/* it may have been declared anew while we waited, or a partition of a partition may have been detached */
+	const Capture *current = std::ranges::find(captures, capture.trigger, &Capture::trigger);
 
 	/* only now: an older snapshot would find a table empty that was rewritten while we waited for it */
 	PushActiveSnapshot(GetLatestSnapshot());
-	/* our lock on the source does not keep a partition of a partition from being detached */
-	if (table == nullptr || std::ranges::none_of(captures_of((Oid) next), is_ours) ||
-		!send_batch(this, capture, group, table))
+	if (current == captures.end() || !send_batch(this, *current, group, table))
 	{
 		leaf++;
 		last_key = {};

@@ -236,9 +236,8 @@ shape_follow_values(const CaptureShape &before, const Capture &capture, const Na
 	}
 	if (has_new_structure)
 	{
-		/* ALTER TYPE locks no table. A copy that shares the type cannot read the old events after the commit */
-		LockRelationOid(capture.source, ShareLock);
-		(void) leaves_of(capture.source, ShareLock);
+		/* ALTER TYPE locks no table, and a copy that shares the type cannot read older events after the commit */
+		capture_lock_senders(capture);
 		capture_await_groups(capture, max_wait_for_groups);
 	}
 	if (has_lost_key)

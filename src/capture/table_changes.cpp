@@ -65,7 +65,7 @@ struct Change
 	Oid new_parent;
 	bool has_new_key;
 	bool changes_owner;
-	bool turns_trigger_off;
+	Names triggers_off; /* that are or were disabled */
 	Names computed;
 	LocalArray<KeySum> keys;
 };
@@ -340,7 +340,8 @@ keep_triggers_on(Change *change, AlterTableStmt *statement)
 			bool is_touched = false;
 			const ListCell *cell;
 
-			change->turns_trigger_off |= is_off;
+			if (is_off)
+				change->triggers_off.append(name);
 			foreach (cell, statement->cmds)
 			{
 				const auto *command = (const AlterTableCmd *) lfirst(cell);
@@ -349,7 +350,10 @@ keep_triggers_on(Change *change, AlterTableStmt *statement)
 
 				is_touched |= type == AT_DisableTrigAll || type == AT_DisableTrigUser;
 				if (is_named && (type == AT_DisableTrig || type == AT_EnableReplicaTrig))
-					change->turns_trigger_off = is_off = true;
+				{
+					change->triggers_off.append(name);
+					is_off = true;
+				}
 				else if (type == AT_EnableTrigAll || type == AT_EnableTrigUser || (is_named && type == AT_EnableTrig))
 				{
 					is_off = false;
@@ -424,7 +428,8 @@ after_alter(const Change &change)
 			capture_note_key(capture);
 		if (change.changes_owner)
 			capture_check_sender(capture).raise_if_any(capture);
-		if (change.turns_trigger_off)
+		if (names_have(change.triggers_off, capture.trigger_name) ||
+			(capture.has("truncate") && names_have(change.triggers_off, triggers_on(change.table).truncate_name)))
 			gap_note(capture, psprintf("a trigger of table %s was disabled", table_name(capture.source)));
 	}
 	if (OidIsValid(change.new_parent))

@@ -114,7 +114,7 @@ refuse_during_truncation(Relation table)
 	for (const Truncation &truncation : trigger_news()->truncations)
 		if (truncation.table == RelationGetRelid(table) && truncation.file == table->rd_rel->relfilenode &&
 			SubTransactionIsActive(truncation.in))
-			ereport(ERROR, (errcode(ERRCODE_OBJECT_IN_USE),
+			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 							errmsg("cannot write captured table \"%s\" while it is being truncated",
 								   RelationGetRelationName(table)),
 							errhint("Write it from an AFTER TRUNCATE trigger.")));

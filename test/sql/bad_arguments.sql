@@ -163,6 +163,7 @@ INSERT INTO calls VALUES
 	(341, 'stat_history', ARRAY['''bad work''', 'NULL', '''t''', '''1 h''', 'now()', 'NULL', '''{}'''], '{queue,consumer_group,type,period,until,tenant,options}'),
 	(342, 'demand', ARRAY['''bad''', '''default''', '''{}'''], '{queue,consumer_group,options}'),
 	(343, 'stat_demand', ARRAY['''{}'''], '{options}'),
+	(344, 'rebuild', ARRAY['''bad''', '''default''', '''{}'''], '{queue,consumer_group,options}'),
 	(350, 'check_lease', ARRAY['job()', 'receipt()', '''{"server_run": "0"}''', '''{}'''], '{message_id,lease,committed,options}'),
 	(220, 'list_dead_causes', ARRAY['''bad work''', '''e''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', 'NULL', '1', '1'],
 		'{queue,cause,error,consumer_group,partition,key,containing,headers,matching,vars,since,before,after,max_rows,max_examined}'),
@@ -193,7 +194,7 @@ CREATE TABLE functions AS SELECT oid, proname, pronamespace, prokind, pronargs, 
 WHERE pronamespace IN ('queen'::regnamespace, 'queen_internal'::regnamespace);
 -- No function is forgotten here.
 SELECT oid::regprocedure FROM functions WHERE proargnames IS NOT NULL AND pronargs > 0 AND prokind = 'f'
-	AND proname NOT IN (SELECT function FROM calls) AND proname NOT IN ('optional', 'name_rights', 'held_grants', 'store_grants', 'change_statistics_right');
+	AND proname NOT IN (SELECT function FROM calls) AND proname NOT IN ('optional', 'event_row', 'name_rights', 'held_grants', 'store_grants', 'change_statistics_right');
 CREATE FUNCTION qualified(function text) RETURNS text LANGUAGE sql AS $$
 	SELECT DISTINCT format('%s.%s', pronamespace::regnamespace, proname) FROM functions WHERE proname = function
 $$;

@@ -12,25 +12,24 @@ use Test::More;
 my $node = capture_node();
 my $after = q{event -> 'after'};
 
-sub problem { return sql("SELECT problem FROM queen.list_captures() WHERE queue = '$_[0]'"); }
-
 # ---- columns ----
 
 sql(q{CREATE TABLE t (gone int, id int PRIMARY KEY, a int, b int); ALTER TABLE t DROP gone;
 	SELECT queen.declare_capture('t', 't'), queen.declare_capture('t', 'some', '{"columns": ["a", "b"]}')});
 sql(q{ALTER TABLE t ADD c int DEFAULT 3, DROP b, ALTER a TYPE text; ALTER TABLE t RENAME a TO x; INSERT INTO t VALUES (1, 'one')});
-is(events('t', $after), '{"c": 3, "x": "one", "id": 1}', 'columns are added, dropped, retyped and renamed');
-is(events('some', $after), '{"x": "one", "id": 1}', 'the option columns follows a rename');
-sql(q{CREATE SCHEMA s; ALTER TABLE t RENAME id TO key; ALTER TABLE t RENAME TO u; ALTER TABLE u SET SCHEMA s; DELETE FROM s.u});
-is(events('t', q{concat(event -> 'before', event #>> '{source, schema}', event #>> '{source, table}')}), '{"key": 1}su', 'the key and the table are renamed');
+settle($_) for 't', 'some';
+is(sql("SELECT DISTINCT $after FROM seen WHERE queue = 't'"), '{"a": "one", "c": 3, "x": "one", "id": 1}', 'columns are added, dropped, retyped and renamed');
+is(sql("SELECT DISTINCT $after FROM seen WHERE queue = 'some'"), '{"a": "one", "x": "one", "id": 1}', 'the option columns follows a rename');
+sql(q{BEGIN; CREATE SCHEMA s; ALTER TABLE t RENAME id TO key; ALTER TABLE t RENAME TO u; ALTER TABLE u SET SCHEMA s; DELETE FROM s.u; COMMIT});
+is(events('t', q{concat(event -> 'before', event #>> '{source, schema}', event #>> '{source, table}')}), '{"id": 1, "key": 1}su', 'the key and the table are renamed');
 is(sql(q{SELECT count(DISTINCT partition) FROM seen WHERE queue = 't'}), 1, 'the row keeps its partition');
 
 # ---- the key ----
 
 sql(q{CREATE TABLE k (id int PRIMARY KEY, v int, other int NOT NULL DEFAULT 0); SELECT queen.declare_capture('k', 'k'); INSERT INTO k SELECT generate_series(1, 50), 0});
 sql("ALTER TABLE k ALTER id TYPE $_; UPDATE k SET v = v + 1") for 'bigint', 'numeric(10, 2)', 'int USING id::int', 'char(9)', 'text', 'varchar(9)', 'int USING id::int';
-events('k');
-is(sql(q{SELECT count(*), count(DISTINCT ((event #>> '{after, id}')::numeric, partition)) FROM seen WHERE queue = 'k'}), '400|50', 'a new type moves no key to another partition');
+settle('k');
+is(sql(q{SELECT count(*) FILTER (WHERE event ->> 'op' <> 'r'), count(DISTINCT ((event #>> '{after, id}')::numeric, partition)) FROM seen WHERE queue = 'k'}), '400|50', 'a new type moves no key to another partition');
 fails("ALTER TABLE k $_->[0]", $_->[1], "cannot capture table \"k\" into queue \"k\": .*$_->[2].*drop_capture") for (
 	['ALTER id TYPE bigint USING id + 1', '0A000', 'changes the values of its key'],
 	['ALTER id TYPE uuid USING md5(id::text)::uuid', '0A000', 'changes the values of its key'],
@@ -46,9 +45,8 @@ sql('ALTER TABLE k DROP CONSTRAINT k_pkey, ADD PRIMARY KEY (other, id); DELETE F
 is(events('k', q{event -> 'before'}), '{"id": 1, "other": 0}', 'the primary key can be replaced');
 is(sql(q{SELECT count(DISTINCT partition), queen.declare_capture('k', 'k') FROM seen WHERE queue = 'k' AND key_of(event, '{id}') = '[1]'}), '1|f', 'which moves no row either');
 
-sql(q{CREATE DOMAIN code AS int; CREATE TABLE lost (id code PRIMARY KEY, v int); SELECT queen.declare_capture('lost', 'lost'); DROP DOMAIN code CASCADE});
-fails('INSERT INTO lost VALUES (1)', '55000', 'no suitable primary key', 'a key that a cascade has dropped stops writes');
-is(problem('lost'), 'it has no suitable primary key', 'and shows as a problem');
+sql(q{CREATE DOMAIN code AS int; CREATE TABLE lost (id code PRIMARY KEY, v int); SELECT queen.declare_capture('lost', 'lost')});
+fails('DROP DOMAIN code CASCADE', '55000', 'no suitable primary key', 'a cascade cannot drop the key');
 sql('DROP TABLE lost');
 is(sql(q{SELECT count(*) FROM queen.list_captures() WHERE queue = 'lost'}), 0, 'DROP TABLE ends its capture');
 
@@ -74,12 +72,14 @@ for (
 	['ALTER TABLE p DETACH PARTITION p2 CONCURRENTLY', 'd:22', 'also concurrently'],
 	['ALTER TABLE p ATTACH PARTITION p1 FOR VALUES FROM (10) TO (20)', 'c:11 c:12 c:16', 'a partitioned one is attached'],
 	['DROP TABLE p1a, p1', 'd:11 d:12 d:16', 'a dropped partition deletes its rows'],
-	['ALTER TABLE p RENAME id TO key; ALTER TABLE p RENAME key TO id; ALTER TABLE p ALTER v TYPE bigint; TRUNCATE p', 'd:2', 'TRUNCATE of the whole'])
+	['BEGIN; ALTER TABLE p RENAME id TO key; ALTER TABLE p RENAME key TO id; ALTER TABLE p ALTER v TYPE bigint; TRUNCATE p; COMMIT', 'd:2', 'TRUNCATE of the whole'])
 {
 	my ($script, $expected, $name) = @$_;
 
 	sql($script);
 	is(events('p'), $expected, $name);
+	sql(q{SELECT queen.declare_capture('p', 'p')});
+	settle('p');
 	is_complete('p', 'and the events add up to the table');
 }
 is(sql(q{SELECT DISTINCT event #>> '{source, table}' FROM seen WHERE queue = 'p'}), 'p', 'the source is the partitioned table');
@@ -99,8 +99,9 @@ $reader->quit;
 sql('ALTER TABLE p DETACH PARTITION p3 FINALIZE');
 is(events('p'), 'c:31 d:31', 'DETACH ... FINALIZE');
 
-sql(q{SELECT queen.declare_capture('p0', 'part'); ALTER TABLE p RENAME id TO key; INSERT INTO p VALUES (1); ALTER TABLE p RENAME key TO id});
+sql(q{SELECT queen.declare_capture('p0', 'part', '{"operations": "insert"}'); ALTER TABLE p RENAME id TO key; INSERT INTO p VALUES (1); ALTER TABLE p RENAME key TO id});
 is(events('part', q{event #> '{after, key}'}), 1, 'a capture of one partition follows a rename in its parent');
+settle('p');
 sql(q{CREATE SCHEMA archive; CREATE TABLE archive.p4 PARTITION OF p FOR VALUES FROM (40) TO (50); INSERT INTO p VALUES (41)});
 events('p');
 sql('DROP SCHEMA archive CASCADE');
@@ -108,10 +109,10 @@ is(events('p'), 'd:41', 'a partition that goes with its schema');
 
 # ---- triggers that do not fire ----
 
-sql('ALTER TABLE p0 DISABLE TRIGGER ALL');
+sql('ALTER TABLE p0 DISABLE TRIGGER zz_queen_capture');
 like(problem('p'), qr/disabled/, 'a disabled trigger is a problem');
 fails(q{CALL queen.backfill('p', 'p')}, '55000', 'disabled', 'and a backfill would be out of date');
-is(sql(q{SELECT queen.declare_capture('p', 'p')}) . problem('p'), 't', 'which a declaration repairs');
+is(sql(q{SELECT queen.declare_capture('p', 'p')}) . problems('p'), 'tcapture_gap:critical:test', 'a declaration repairs it, but not the copy');
 like(error_of('SET session_replication_role = replica; INSERT INTO p VALUES (3)'), qr/WARNING: .*changes of table "p" are not sent/, 'session_replication_role warns');
 is(events('p'), '', 'and sends nothing');
 sql('DROP TABLE p0, p');

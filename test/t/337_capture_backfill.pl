@@ -120,7 +120,8 @@ cancel($earlier);
 $writer->query_safe('ROLLBACK');
 is(sent_by('{"resume": true}'), 140000, 'of two backfills, the later one is resumed');
 interrupt();
-sql('ALTER TABLE big ALTER id TYPE text');
+# without updates, the migration itself sends no rows
+sql(q{SELECT queen.declare_capture('big', 'big', '{"operations": "insert"}'); ALTER TABLE big ALTER id TYPE text});
 is(sent_by('{"resume": true}'), 140000, 'it also starts again after the order of the key has changed');
 
 sql(q{SELECT queen.subscribe('t', 'gone')});

@@ -17,7 +17,8 @@ sql(q{
 	CREATE TABLE swapped (id int PRIMARY KEY, amount int, secret int); SELECT queen.declare_capture('swapped', 'swapped', '{"columns": ["amount"]}');
 	ALTER TABLE swapped ADD amount_new bigint; ALTER TABLE swapped RENAME amount TO amount_old; ALTER TABLE swapped RENAME amount_new TO amount;
 	ALTER TABLE swapped DROP amount_old; INSERT INTO swapped (id, amount) VALUES (1, 2)});
-is(events('swapped', q{event -> 'after'}), '{"id": 1, "amount": 2}', 'a column that replaces a captured one is captured');
+settle('swapped');
+is(sql(q{SELECT DISTINCT event -> 'after' FROM seen}), '{"id": 1, "amount": 2}', 'a column that replaces a captured one is captured');
 
 sql(q{CREATE TABLE narrowed (a int, b int, PRIMARY KEY (a, b)); SELECT queen.declare_capture('narrowed', 'narrowed')});
 like(error_of('ALTER TABLE narrowed DROP CONSTRAINT narrowed_pkey, ADD PRIMARY KEY (a)'),
@@ -52,6 +53,11 @@ for (
 	}
 }
 
+for my $type ('interval', 'float8', 'jsonb', 'numeric[]', 'numrange', 'char(2)[]')
+{
+	fails("BEGIN; CREATE TABLE spelled (id $type PRIMARY KEY); SELECT queen.declare_capture('spelled', 'spelled')", '0A000', 'spelled differently', "a key of type $type");
+}
+
 # ---- a table becomes a partition ----
 
 sql(q{CREATE TABLE old (id int PRIMARY KEY); CREATE TABLE p (LIKE old INCLUDING ALL) PARTITION BY LIST (id);
@@ -80,8 +86,8 @@ is(events('p', q{concat(event ->> 'op', ':', event #>> '{source, table_partition
 
 # ---- problems ----
 
-sql(q{ALTER TABLE narrowed ENABLE TRIGGER ALL; SELECT queen.declare_capture('narrowed', 'narrowed')});
-like(error_of('SET session_replication_role = replica; INSERT INTO narrowed VALUES (1, 1)'), qr/are not sent/, 'a declaration restores the warning that ENABLE TRIGGER has silenced');
+sql('ALTER TABLE narrowed ENABLE TRIGGER ALL');
+like(error_of('SET session_replication_role = replica; INSERT INTO narrowed VALUES (1, 1)'), qr/are not sent/, 'ENABLE TRIGGER silences no warning');
 
 sql(q{SELECT queen.drop_queue('labeled'); SELECT queen.create_queue('labeled', 'work')});
 is(sql(q{SELECT problem FROM queen.list_captures() WHERE queue = 'labeled'}), 'its queue is a work queue', 'a queue of the wrong kind is a problem');
@@ -91,7 +97,7 @@ $migration->query_safe('BEGIN; DROP TABLE labeled');
 $monitor->query_until(qr/sent/, "\\echo sent\nBEGIN; CREATE TEMP TABLE listed AS SELECT * FROM queen.list_captures();\n");
 wait_for_sql($node, q{SELECT true FROM pg_locks WHERE relation = 'labeled'::regclass AND NOT granted}, 'the list to wait');
 $migration->query_safe('COMMIT');
-is($monitor->query_safe('SELECT count(*) > 0, count(problem) FROM listed'), 't|0', 'the list leaves out a table that is dropped meanwhile');
+is($monitor->query_safe('SELECT count(*) > 0, count(*) FILTER (WHERE queue = $$labeled$$) FROM listed'), 't|0', 'the list leaves out a table that is dropped meanwhile');
 is(sql(q{SELECT count(*) FROM pg_locks WHERE relation = 'p'::regclass}), 0, 'and keeps no lock');
 $_->quit for $migration, $monitor;
 

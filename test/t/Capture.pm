@@ -8,7 +8,7 @@ use Exporter 'import';
 use Queen;
 use Test::More;
 
-our @EXPORT = qw(capture_node sql error_of fails events is_complete);
+our @EXPORT = qw(capture_node sql error_of fails events is_complete settle problem problems);
 
 my $node;
 
@@ -41,7 +41,7 @@ sub capture_node
 				WITH last AS (
 					SELECT key_of(event, $2) AS key, (array_agg(nullif(event -> 'after', 'null') ORDER BY n DESC))[1] AS content,
 						count(DISTINCT partition) AS partitions
-					FROM seen WHERE queue = $1 GROUP BY 1)
+					FROM seen WHERE queue = $1 AND n > (SELECT coalesce(max(n), 0) FROM seen WHERE queue = $1 AND event ->> 'op' = 'e') GROUP BY 1)
 				SELECT count(*) FROM last FULL JOIN (SELECT to_jsonb(t) AS content, key_of(jsonb_build_object('after', t), $2) AS key FROM %s t) t USING (key)
 				WHERE last.content IS DISTINCT FROM t.content OR partitions > 1$q$, t) INTO wrong USING q, key;
 		END $$});
@@ -68,6 +68,29 @@ sub events
 
 	$shown //= q{concat(event ->> 'op', ':', key_of(event, '{id}') ->> 0)};
 	return sql("SELECT string_agg(($shown)::text, ' ' ORDER BY n) FROM fetch_events('$queue')");
+}
+
+sub problem { return sql("SELECT problem FROM queen.list_captures() WHERE queue = '$_[0]'"); }
+
+# The codes and severities of a queue's problems with captures, or another expression.
+sub problems
+{
+	my ($queue, $shown) = @_;
+
+	$shown //= q{concat_ws(':', code, severity, consumer_group)};
+	return sql("SELECT string_agg($shown, ' ' ORDER BY code, consumer_group) FROM queen.list_problems('$queue') WHERE code ~ '^capture'");
+}
+
+# Consumes until no rows are being sent again. Returns the operations that came, as "op:count".
+sub settle
+{
+	my ($queue) = @_;
+	my $first = sql('SELECT coalesce(max(n), 0) FROM seen');
+
+	wait_until(sub { events($queue); problem($queue) !~ /being sent/ }, "the rows of $queue");
+	events($queue);
+	return sql("SELECT string_agg(op || ':' || count, ' ' ORDER BY op) FROM
+		(SELECT event ->> 'op' AS op, count(*) FROM seen WHERE queue = '$queue' AND n > $first GROUP BY 1) s");
 }
 
 # A copy that applies all events so far equals the table. The queue has the table's name.

@@ -121,18 +121,35 @@ flush_memory(BufferedPartition **sorted, int count, bool preparing)
 	segment_builder_close(&builder);
 }
 
-/* Add a frame whose bytes will not last, by copying them into the segment's memory. */
+/* The sort would hold two more copies of such a frame, so it gets only the frame's position in the file. */
+bool
+stays_in_file(const StoredFrame *head)
+{
+	return head->headers_size + head->payload_size > core::segment_target_raw;
+}
+
+/* Add a sorted frame, whose bytes will not last, by copying them into the segment's memory. */
 void
-add_copy(SegmentBuilder *builder, FlushTarget *target, const StoredFrame *head, const uint8 *bytes)
+add_copy(SegmentBuilder *builder, FlushTarget *target, FrameFile *file, const StoredFrame *head, const uint8 *bytes)
 {
 	Size size = head->headers_size + head->payload_size;
+	uint8 *copy = nullptr;
+
+	if (stays_in_file(head))
+	{
+		FilePosition position;
+
+		memcpy(&position, bytes, sizeof(position));
+		bytes = copy = (uint8 *) MemoryContextAllocHuge(CurrentMemoryContext, size);
+		frame_file_body_at(file, position, head, copy);
+	}
+
 	core::Frame frame = frame_of(head, bytes);
-	uint8 *copy;
 
 	segment_builder_room(builder, target, &frame);
-	copy = (uint8 *) MemoryContextAllocHuge(builder->scratch, size + 1);
-	memcpy(copy, bytes, size);
-	frame = frame_of(head, copy);
+	frame = frame_of(head, (const uint8 *) memcpy(MemoryContextAllocHuge(builder->scratch, size + 1), bytes, size));
+	if (copy != nullptr)
+		pfree(copy);
 	segment_builder_add(builder, &frame);
 }
 
@@ -158,15 +175,18 @@ flush_file(BufferedPartition **sorted, int count, FrameFile *file, bool preparin
 	for (int64 number = 0; frame_file_next(file, &head); number++)
 	{
 		const int rank = rank_of[head.partition];
+		const FilePosition position = frame_file_tell(file);
 		Size size = sizeof(head) + head.headers_size + head.payload_size;
 		struct varlena *stored = (struct varlena *) MemoryContextAllocHuge(per_frame, VARHDRSZ + size);
 
 		Assert(head.partition < push_buffer_partitions());
 		Assert(keyed || !head.keyed);
 		CHECK_FOR_INTERRUPTS();
-		SET_VARSIZE(stored, VARHDRSZ + size);
+		SET_VARSIZE(stored, VARHDRSZ + (stays_in_file(&head) ? sizeof(head) + sizeof(position) : size));
 		memcpy(VARDATA(stored), &head, sizeof(head));
 		frame_file_body(file, &head, (uint8 *) VARDATA(stored) + sizeof(head));
+		if (stays_in_file(&head))
+			memcpy(VARDATA(stored) + sizeof(head), &position, sizeof(position));
 		if (rank >= 0 && !is_void(sorted[rank], (uint64) number))
 		{
 			counts[rank]++;
@@ -189,7 +209,7 @@ flush_file(BufferedPartition **sorted, int count, FrameFile *file, bool preparin
 		if (keyed && key_phase_is_duplicate(&keys, (uint64) slot_int8(slot, 1)))
 			return;
 		memcpy(&head, bytes, sizeof(head));
-		add_copy(&builder, &targets[slot_int8(slot, 0)], &head, bytes + sizeof(head));
+		add_copy(&builder, &targets[slot_int8(slot, 0)], file, &head, bytes + sizeof(head));
 	});
 	segment_builder_close(&builder);
 }

@@ -99,6 +99,22 @@ frame_file_body(FrameFile *file, const StoredFrame *head, uint8 *bytes)
 	buffile_read_exact(file->file, bytes, head->headers_size + head->payload_size);
 }
 
+FilePosition
+frame_file_tell(FrameFile *file)
+{
+	FilePosition position;
+
+	BufFileTell(file->file, &position.file, &position.offset);
+	return position;
+}
+
+void
+frame_file_body_at(FrameFile *file, FilePosition position, const StoredFrame *head, uint8 *bytes)
+{
+	seek(file, position);
+	frame_file_body(file, head, bytes);
+}
+
 core::Frame
 frame_of(const StoredFrame *head, const uint8 *bytes)
 {

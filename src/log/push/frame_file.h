@@ -66,6 +66,10 @@ bool frame_file_next(FrameFile *file, StoredFrame *head);
 /* Read its headers and payload into bytes. */
 void frame_file_body(FrameFile *file, const StoredFrame *head, uint8 *bytes);
 
+/* Where the next read begins, and a later read from there. frame_file_next cannot follow the second. */
+FilePosition frame_file_tell(FrameFile *file);
+void frame_file_body_at(FrameFile *file, FilePosition position, const StoredFrame *head, uint8 *bytes);
+
 /* A frame over bytes that frame_file_body filled. */
 core::Frame frame_of(const StoredFrame *head, const uint8 *bytes);
 
