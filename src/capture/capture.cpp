@@ -220,6 +220,21 @@ capture_options_text(const Capture &capture)
 	return out->data;
 }
 
+const char *
+capture_listed_options(Capture capture)
+{
+	const Names stored = std::exchange(capture.columns, {});
+
+	for (const char *name : stored)
+		if (has_stored_column(capture.source, name))
+			capture.columns.append(name);
+	/* no columns would mean all */
+	if (stored.count > 0 && capture.columns.count == 0)
+		capture.columns = capture.partition_by;
+	capture.former_names = {};
+	return capture_options_text(capture);
+}
+
 LocalArray<Capture>
 captures_of(Oid table)
 {
@@ -282,14 +297,14 @@ captures_into(const QueueRow *queue)
 	return captures;
 }
 
-bool
-capture_uses_partition(const QueueRow *queue, const char *partition)
+int32
+partitions_captured_into(const QueueRow *queue)
 {
-	const long number = strtol(partition, nullptr, 10);
+	int32 count = 0;
 
-	return number >= 0 && number < max_capture_partitions && strcmp(psprintf("%ld", number), partition) == 0 &&
-		   std::ranges::any_of(captures_into(queue),
-							   [&](const Capture &capture) { return number < capture.partitions; });
+	for (const Capture &capture : captures_into(queue))
+		count = Max(count, capture.partitions);
+	return count;
 }
 
 Capture
@@ -399,6 +414,14 @@ capture_lock_senders(const Capture &capture)
 {
 	LockRelationOid(capture.source, ExclusiveLock);
 	(void) leaves_of(capture.source, ExclusiveLock);
+}
+
+bool
+has_stored_column(Oid table, const char *name)
+{
+	HeapTuple column = strlen(name) < NAMEDATALEN ? SearchSysCacheCopyAttName(table, name) : nullptr;
+
+	return HeapTupleIsValid(column) && is_stored((Form_pg_attribute) GETSTRUCT(column));
 }
 
 const char *

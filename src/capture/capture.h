@@ -77,6 +77,9 @@ Oid capture_function();
 void capture_read_options(Capture *capture, Jsonb *options);
 const char *capture_options_text(const Capture &capture);
 
+/* As declare_capture takes them. */
+const char *capture_listed_options(Capture capture);
+
 /* The captures that apply to a table, including those of the tables of which it is a partition. */
 LocalArray<Capture> captures_of(Oid table);
 
@@ -89,8 +92,8 @@ LocalArray<Capture> captures_all(bool with_clones = false);
 /* Those that were declared into a queue. */
 LocalArray<Capture> captures_into(const QueueRow *queue);
 
-/* Does one of them send to this partition? */
-bool capture_uses_partition(const QueueRow *queue, const char *partition);
+/* They send to the partitions whose names are the numbers below this. */
+int32 partitions_captured_into(const QueueRow *queue);
 
 /* The capture of a trigger, or of its clone on a partition. Empty for any other trigger. */
 Capture capture_of_trigger(Oid trigger, Snapshot snapshot = nullptr);
@@ -129,6 +132,7 @@ void capture_lock_senders(const Capture &capture);
 /* With its schema, and quoted. */
 const char *table_name(Oid table);
 
+bool has_stored_column(Oid table, const char *name);
 Oid table_owner(Oid table);
 void check_table_owner(Oid table);
 

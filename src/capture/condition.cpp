@@ -89,7 +89,14 @@ parse_condition(Oid table, const char *text)
 const char *
 condition_as_stored(Oid table, const char *text)
 {
-	return condition_print(table, parse_condition(table, text));
+	text = condition_print(table, parse_condition(table, text));
+
+	/* the server prints some casts in another way once it has read them, as those of IN */
+	const int level = output_settings_fix();
+
+	text = condition_print(table, parse_condition(table, text));
+	output_settings_restore(level);
+	return text;
 }
 
 Node *

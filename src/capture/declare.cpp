@@ -1,8 +1,8 @@
 /*
- * declare.cpp: queen.declare_capture, drop_capture and list_captures.
+ * declare.cpp: queen.declare_capture and drop_capture.
  *
  * Raises. Locks: the table, as CREATE TRIGGER and DROP TRIGGER do, if something changes; then the names of a new queue.
- * The list briefly locks each table for reading. Runs in backends.
+ * Runs in backends.
  */
 #include <utility>
 
@@ -14,7 +14,6 @@
 #include "queue/queues.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
-#include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -37,14 +36,6 @@ trigger_name_for(Name queue)
 
 	return psprintf("0_queen_capture_%.*s_%.8s", pg_mbcliplen(queue.data, queue.size, 32), queue.data,
 					uuid_text(core::key_hash({(const uint8 *) full, strlen(full)})));
-}
-
-bool
-has_stored_column(Oid table, const char *name)
-{
-	HeapTuple column = strlen(name) < NAMEDATALEN ? SearchSysCacheCopyAttName(table, name) : nullptr;
-
-	return HeapTupleIsValid(column) && is_stored((Form_pg_attribute) GETSTRUCT(column));
 }
 
 void
@@ -78,22 +69,6 @@ check_actor(const char *name)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("invalid value for option \"actor\": \"%s\"", excerpt(name)),
 						errhint("Name a setting that each role may read, such as \"app.user_id\".")));
-}
-
-/* As declare_capture takes them. */
-const char *
-listed_options(Capture capture)
-{
-	const Names stored = std::exchange(capture.columns, {});
-
-	for (const char *name : stored)
-		if (has_stored_column(capture.source, name))
-			capture.columns.append(name);
-	/* no columns would mean all */
-	if (stored.count > 0 && capture.columns.count == 0)
-		capture.columns = capture.partition_by;
-	capture.former_names = {};
-	return capture_options_text(capture);
 }
 
 /* A call of declare_capture. */
@@ -144,7 +119,7 @@ read_declaration(FunctionCallInfo fcinfo, Name queue)
 				 errdetail("New events of a row could overtake its earlier ones."),
 				 errhint("Let the consumers catch up, then drop the capture and declare it in one transaction.")));
 	return {stored, wanted,
-			!exists || strcmp(capture_options_text(wanted), listed_options(stored)) != 0 ||
+			!exists || strcmp(capture_options_text(wanted), capture_listed_options(stored)) != 0 ||
 				stored.former_names.count > 0 || stored.firing != wanted.firing || !capture_is_enabled(stored)};
 }
 
@@ -195,55 +170,10 @@ note_replaced_tables(const Capture &capture)
 			keep_problem(other, capture_check_name(other));
 }
 
-const char *
-problem_of(const Capture &capture)
-{
-	QueueRow queue;
-	int count;
-
-	if (const char *message = capture_check(capture).message)
-		return message;
-	if (!queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
-		return nullptr;
-
-	const GroupRow *groups = group_list(queue.queue_id, nullptr, &count);
-	const LocalArray<Resend> resends = resends_read(queue.queue_id);
-
-	for (const Gap &gap : gaps_read(queue.queue_id))
-		for (const GroupRow &group : std::span(groups, (Size) count))
-			if (!names_have(gap.rebuilt, group.name) && std::ranges::none_of(resends, [&](const Resend &resend) {
-					return is_same_text(resend.group, group.name) && std::ranges::count(resend.gaps, gap.note.key) > 0;
-				}))
-				return psprintf("a consumer group needs queen.rebuild(), because %s", gap.cause);
-	if (std::ranges::any_of(resends, [](const Resend &resend) { return resend.error != nullptr; }))
-		return "its rows cannot be sent again; queen.list_problems() says why";
-	return resends.count > 0 && count > 0 ? "its rows are being sent again" : nullptr;
-}
-
-/* Without the locks, a table that is being altered or dropped would look broken. */
-void
-list_capture(FunctionCallInfo fcinfo, const Capture &found)
-{
-	const ListCell *cell;
-
-	LockRelationOid(found.source, AccessShareLock);
-
-	const Capture capture = capture_of_trigger(found.trigger);
-	const List *tables = OidIsValid(capture.trigger) ? find_all_inheritors(found.source, AccessShareLock, nullptr)
-													 : list_make1_oid(found.source);
-
-	if (OidIsValid(capture.trigger))
-		put_row(fcinfo, {(int64) capture.source, capture.queue, datum_cell(jsonb_parse(listed_options(capture))),
-						 problem_of(capture)});
-	foreach (cell, tables)
-		UnlockRelationOid(lfirst_oid(cell), AccessShareLock);
-}
-
 } // namespace
 
 QUEEN_FUNCTION(queen_declare_capture)
 QUEEN_FUNCTION(queen_drop_capture)
-QUEEN_FUNCTION(queen_list_captures)
 
 /* queen.declare_capture(source, queue, options) returns boolean */
 Datum
@@ -278,7 +208,7 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 		keep_problem(stored, capture_check_triggers(stored));
 		capture_lock_senders(stored);
 		apply_condition(declaration);
-		shape_follow_values(shape_of(stored), wanted, {});
+		shape_follow_values(shape_of(stored), wanted, {}, 0);
 	}
 	else
 		note_replaced_tables(wanted);
@@ -312,19 +242,6 @@ queen_drop_capture(PG_FUNCTION_ARGS)
 	performDeletion(&trigger, DROP_RESTRICT, 0);
 	capture_settle_truncate_triggers(source);
 	PG_RETURN_BOOL(true);
-}
-
-/* queen.list_captures(options) returns setof (source, queue, options, problem) */
-Datum
-queen_list_captures(PG_FUNCTION_ARGS)
-{
-	check_no_options(fcinfo);
-	InitMaterializedSRF(fcinfo, 0);
-	for (const Capture &capture : captures_all())
-		if (memcmp(&capture.tenant, setting_tenant(), UUID_LEN) == 0 &&
-			may_use_queue(fcinfo, Right::producer, name_from_cstring(capture.queue)))
-			list_capture(fcinfo, capture);
-	return (Datum) 0;
 }
 
 } // namespace queen

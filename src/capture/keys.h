@@ -21,6 +21,18 @@ Names key_to_stand_in(Oid table);
 /* May equal values of a column differ in the text by which row_key_hash chooses a partition? */
 bool has_several_spellings(Oid table, const char *column);
 
+inline bool
+is_integer_type(Oid type)
+{
+	return type == INT2OID || type == INT4OID || type == INT8OID;
+}
+
+inline bool
+is_text_type(Oid type)
+{
+	return type == TEXTOID || type == VARCHAROID;
+}
+
 /* Call visit(type, field) for what the values of a base type consist of. field names an attribute, or is null. */
 template <typename Visit>
 void

@@ -123,20 +123,25 @@ gaps_read(int64 queue_id)
 
 /* Each transaction adds its own, since a rebuild that begins before its commit must not close it. */
 void
-gap_note(const Capture &capture, const char *cause)
+gap_note(const QueueRow *queue, const char *cause)
 {
-	QueueRow queue;
-
-	if (!queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
-		return;
-	for (const Gap &gap : gaps_read(queue.queue_id))
+	for (const Gap &gap : gaps_read(queue->queue_id))
 	{
 		if (strcmp(gap.cause, cause) == 0 && gap.note.is_own)
 			return;
 		if (strcmp(gap.cause, cause) == 0)
 			note_delete(gap.note);
 	}
-	gap_store({{NoteKind::gap, queue.queue_id, 0, GetCurrentTimestamp()}, cause});
+	gap_store({{NoteKind::gap, queue->queue_id, 0, GetCurrentTimestamp()}, cause});
+}
+
+void
+gap_note(const Capture &capture, const char *cause)
+{
+	QueueRow queue;
+
+	if (queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
+		gap_note(&queue, cause);
 }
 
 void

@@ -48,6 +48,8 @@ struct Gap
 
 LocalArray<Gap> gaps_read(int64 queue_id);
 
+void gap_note(const QueueRow *queue, const char *cause);
+
 /* Does nothing if the queue is missing. */
 void gap_note(const Capture &capture, const char *cause);
 

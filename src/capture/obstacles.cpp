@@ -156,6 +156,11 @@ capture_check(const Capture &capture)
 	for (const auto check : {capture_check_table, capture_check_sender, capture_check_triggers, capture_check_name})
 		if (const CaptureObstacle obstacle = check(capture); obstacle.message != nullptr)
 			return obstacle;
+	/* ENABLE TRIGGER did that in version 1.4 */
+	if (capture.firing != TRIGGER_FIRES_ALWAYS)
+		return {ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
+				"it would not notice writes while session_replication_role is replica",
+				"Call queen.declare_capture() again."};
 	if (queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue) && queue.kind != QueueKind::log)
 		return {ERRCODE_WRONG_OBJECT_TYPE, "its queue is a work queue", "Drop that queue."};
 	return {};

@@ -38,7 +38,7 @@ constexpr struct
 	{"DateStyle", "ISO, MDY", time_types},
 	{"IntervalStyle", "postgres", other_types},
 	{"bytea_output", "hex", other_types},
-	{"search_path", "pg_catalog", name_types},
+	{"search_path", "pg_catalog, pg_temp", name_types},
 	{"quote_all_identifiers", "off", name_types},
 	{"standard_conforming_strings", "on"},
 	{"transform_null_equals", "off"},

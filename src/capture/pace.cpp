@@ -82,13 +82,11 @@ each_partition_behind(const QueueRow *queue, const GroupRow &group, const LogPla
 } // namespace
 
 LogPlace
-place_at_end(const QueueRow *queue, const LocalArray<Capture> &captures)
+place_at_end(const QueueRow *queue)
 {
 	LogPlace place = {};
-	int32 count = 0;
+	const int32 count = partitions_captured_into(queue);
 
-	for (const Capture &capture : captures)
-		count = Max(count, capture.partitions);
 	with_log_view([&](LogView *view) {
 		for (int32 number = 0; number < count; number++)
 		{
@@ -157,18 +155,15 @@ place_skip_to(const QueueRow *queue, const GroupRow &group, const LogPlace &plac
 }
 
 void
-capture_await_groups(const Capture &capture, int64 microseconds)
+capture_await_groups(const Capture &capture, int64 deadline)
 {
-	const core::Micros deadline = monotonic_now() + microseconds;
-	LocalArray<Capture> captures = {};
 	QueueRow queue;
 	int count;
 
 	if (!queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
 		return;
-	captures.append(capture);
 
-	const LogPlace place = place_at_end(&queue, captures);
+	const LogPlace place = place_at_end(&queue);
 	const GroupRow *groups = group_list(queue.queue_id, nullptr, &count);
 
 	while (place_backlog(&queue, {groups, (Size) count}, place).events > 0 && monotonic_now() < deadline)

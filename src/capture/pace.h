@@ -13,8 +13,8 @@ namespace queen
 /* The id of each partition, followed by an offset in it. */
 using LogPlace = LocalArray<int64>;
 
-/* Where the partitions of these captures end now. */
-LogPlace place_at_end(const QueueRow *queue, const LocalArray<Capture> &captures);
+/* Where those partitions end now. */
+LogPlace place_at_end(const QueueRow *queue);
 
 struct Backlog
 {
@@ -27,8 +27,8 @@ Backlog place_backlog(const QueueRow *queue, std::span<const GroupRow> groups, c
 /* Move a group to the place, except where a consumer is at work: its events might take effect after later ones. */
 void place_skip_to(const QueueRow *queue, const GroupRow &group, const LogPlace &place);
 
-/* Wait until all groups have completed what a capture has sent, but no longer than this. */
-void capture_await_groups(const Capture &capture, int64 microseconds);
+/* Wait until all groups have completed what a capture has sent, but at most until a time of monotonic_now(). */
+void capture_await_groups(const Capture &capture, int64 deadline);
 
 } // namespace queen
 

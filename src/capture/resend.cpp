@@ -88,6 +88,7 @@ resend_store(Resend resend)
 	add("error", resend.error);
 	out.flag("empties", resend.empties);
 	out.flag("is_begun", resend.is_begun);
+	out.integer("captures", resend.captures);
 	out.integer("batches", resend.batches);
 	out.integer("backlog", resend.backlog.events);
 	out.integer("leaf", resend.walk.leaf);
@@ -104,12 +105,13 @@ Resend
 resend_of(const CaptureNote &note)
 {
 	constexpr JsonField fields[] = {
-		{"origin", TEXTOID},  {"group", TEXTOID}, {"tables", TEXTOID},	{"gaps", TEXTOID},	   {"place", TEXTOID},
-		{"slowest", TEXTOID}, {"error", TEXTOID}, {"empties", BOOLOID}, {"is_begun", BOOLOID}, {"batches", INT8OID},
-		{"backlog", INT8OID}, {"leaf", INT8OID},  {"index", INT8OID},	{"rows", INT8OID},	   {"key", JSONBOID}};
+		{"origin", TEXTOID},   {"group", TEXTOID},	 {"tables", TEXTOID},  {"gaps", TEXTOID},
+		{"place", TEXTOID},	   {"slowest", TEXTOID}, {"error", TEXTOID},   {"empties", BOOLOID},
+		{"is_begun", BOOLOID}, {"batches", INT8OID}, {"backlog", INT8OID}, {"leaf", INT8OID},
+		{"index", INT8OID},	   {"rows", INT8OID},	 {"key", JSONBOID},	   {"captures", INT8OID}};
 	NullableDatum values[lengthof(fields)];
 	const auto &[origin, group, tables, gaps, place, slowest, error, empties, is_begun, batches, backlog, leaf, index,
-				 rows, key] = values;
+				 rows, key, captures] = values;
 
 	json_object_read(DatumGetJsonbP(jsonb_parse(note.json)), "resend", fields, values);
 	return {
@@ -118,6 +120,7 @@ resend_of(const CaptureNote &note)
 		text_field(group),
 		parse_numbers(tables),
 		parse_numbers(gaps),
+		DatumGetInt64(captures.value),
 		json_option_flag(empties),
 		json_option_flag(is_begun),
 		{DatumGetInt64(leaf.value), DatumGetInt64(index.value), names_option(key, "key"), DatumGetInt64(rows.value)},
@@ -140,6 +143,7 @@ new_resend(const QueueRow *queue, const char *group)
 	return {.note = {NoteKind::resend, queue->queue_id, 0, GetCurrentTimestamp()},
 			.origin = origin_of(queue),
 			.group = group,
+			.captures = captures_into(queue).count,
 			.empties = group != nullptr,
 			.batches = group != nullptr ? batches_per_wait : 0};
 }
@@ -181,6 +185,8 @@ add_missing(LocalArray<int64> *to, const LocalArray<int64> &numbers)
 void
 take_over(Resend *resend, const LocalArray<Resend> &all)
 {
+	const Resend *begun = nullptr;
+
 	for (const Resend &other : all)
 	{
 		if (other.note.queue_id != resend->note.queue_id || other.note.key == resend->note.key ||
@@ -188,19 +194,24 @@ take_over(Resend *resend, const LocalArray<Resend> &all)
 			continue;
 		if (!is_same_text(other.origin, resend->origin))
 			resend->origin = nullptr;
-		/* a table that has not changed again goes on where it is */
-		if (other.is_begun && other.tables.count > 0 && std::ranges::count(resend->tables, other.tables.items[0]) == 0)
-		{
-			const LocalArray<int64> later = std::exchange(resend->tables, other.tables);
-
-			add_missing(&resend->tables, later);
-			resend->walk = resend->group == nullptr ? other.walk : RowWalk{};
-		}
-		add_missing(&resend->tables, other.tables);
+		if (other.is_begun)
+			begun = &other;
+		else
+			add_missing(&resend->tables, other.tables);
 		add_missing(&resend->gaps, other.gaps);
 		note_delete(other.note);
 	}
 	resend->is_begun = true;
+	if (begun == nullptr || begun->tables.count == 0 || resend->group != nullptr)
+		return;
+
+	const LocalArray<int64> changed = std::exchange(resend->tables, {});
+
+	/* a table that has not changed again goes on where it is */
+	if (std::ranges::count(changed, begun->tables.items[0]) == 0)
+		resend->walk = begun->walk;
+	add_missing(&resend->tables, begun->tables);
+	add_missing(&resend->tables, changed);
 }
 
 /* After a restore, nothing tells which tables were meant; after a purge, what was sent is gone. */
@@ -217,15 +228,19 @@ start_over(Resend *resend, const QueueRow *queue, const LocalArray<Capture> &cap
 			resend->tables.append(capture.source);
 }
 
-/* Call use(capture) if the table is still captured into the queue. */
+/* Call use(capture) if the table is still captured into the queue. Returns whether it is. */
 template <typename Use>
-void
+bool
 with_capture(const QueueRow *queue, Oid table, Use use)
 {
 	LockRelationOid(table, AccessShareLock);
 	for (const Capture &capture : captures_of(table))
 		if (capture.source == table && capture.is_into(&queue->tenant, queue->name))
+		{
 			use(capture);
+			return true;
+		}
+	return false;
 }
 
 void
@@ -260,8 +275,9 @@ send_some(Resend *resend, const QueueRow *queue)
 	bool has_more = false;
 
 	leave_room_for_writers();
-	with_capture(queue, (Oid) resend->tables.items[0],
-				 [&](const Capture &capture) { has_more = resend->walk.send_next(capture, resend->group); });
+	if (!with_capture(queue, (Oid) resend->tables.items[0],
+					  [&](const Capture &capture) { has_more = resend->walk.send_next(capture, resend->group); }))
+		gap_note(queue, "a capture ended while its rows were being sent again");
 	if (!has_more)
 	{
 		resend->tables = {resend->tables.items + 1, resend->tables.count - 1};
@@ -288,7 +304,7 @@ keep_pace(Resend *resend, const QueueRow *queue, std::span<const GroupRow> group
 {
 	if (resend->batches >= (resend->tables.count > 0 ? batches_per_wait : 1))
 	{
-		resend->place = place_at_end(queue, captures_into(queue));
+		resend->place = place_at_end(queue);
 		resend->batches = 0;
 		*is_changed = true;
 	}
@@ -322,11 +338,19 @@ take_turn(Resend *resend, const LocalArray<Resend> &all)
 		return Turn::ended;
 	if (!resend->is_begun)
 		take_over(resend, all);
+
+	const LocalArray<Capture> captures = captures_into(&queue);
+
 	if (!is_same_text(resend->origin, origin_of(&queue)))
 	{
-		start_over(resend, &queue, captures_into(&queue));
+		/* a restore creates the triggers last, and perhaps in another session */
+		if (captures.count < resend->captures)
+			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+							errmsg("a capture into queue \"%s\" has not been restored", queue.name)));
+		start_over(resend, &queue, captures);
 		is_changed = true;
 	}
+	resend->captures = captures.count;
 	/* the first group will read the log from its beginning */
 	if (count == 0 || !keep_pace(resend, &queue, {groups, (Size) count}, &is_changed))
 		turn = Turn::waits;

@@ -22,6 +22,7 @@ struct Resend
 	const char *group;		  /* that is being rebuilt; null: all groups get the rows */
 	LocalArray<int64> tables; /* that are left; the walk is in the first */
 	LocalArray<int64> gaps;	  /* that the rebuild closes */
+	int64 captures;			  /* that the queue had at the last turn */
 	bool empties;			  /* the group has yet to be told to empty its copy */
 	bool is_begun;
 	RowWalk walk;

@@ -15,9 +15,6 @@ namespace queen
 namespace
 {
 
-/* The table's writers wait so long at most for the consumers of a type that changes. */
-constexpr int64 max_wait_for_groups = 2 * USECS_PER_SEC;
-
 uint64
 hash_of_name(const char *name, uint64 seed)
 {
@@ -80,14 +77,12 @@ add_tables_using(Oid type, List **tables)
 bool
 keeps_values(const ColumnShape &old, const ColumnShape &now)
 {
-	const auto is_integer = [](Oid type) { return type == INT2OID || type == INT4OID || type == INT8OID; };
-	const auto is_text = [](Oid type) { return type == TEXTOID || type == VARCHAROID; };
 	const auto scale = [](int32 modifier) { return (modifier - VARHDRSZ) & 0xffff; };
 
-	if (is_text(old.type) && is_text(now.type))
+	if (is_text_type(old.type) && is_text_type(now.type))
 		return now.modifier < 0 || (old.modifier >= 0 && now.modifier >= old.modifier);
 	if (old.type != now.type)
-		return is_integer(old.type) && is_integer(now.type);
+		return is_integer_type(old.type) && is_integer_type(now.type);
 	return now.modifier < 0 || now.modifier == old.modifier ||
 		   (now.type == NUMERICOID && old.modifier >= 0 && scale(old.modifier) == scale(now.modifier));
 }
@@ -188,7 +183,8 @@ shape_follow_names(const CaptureShape &before, Capture *capture)
 						   aliases.begin());
 	if (!is_same_text(before.schema, now.schema) || !is_same_text(before.table, now.table))
 		follow_table_name(capture, before.schema, before.table);
-	if (before.condition != nullptr && is_same_text(capture->where, before.capture.where))
+	if (before.condition != nullptr && is_same_text(capture->where, before.capture.where) &&
+		!is_same_text(condition_print(capture->source, before.condition), before.condition_text))
 		capture->where = condition_print(capture->source, before.condition);
 	if (strcmp(capture_options_text(*capture), stored) == 0)
 		return;
@@ -201,7 +197,7 @@ shape_follow_names(const CaptureShape &before, Capture *capture)
 }
 
 void
-shape_follow_values(const CaptureShape &before, const Capture &capture, const Names &computed)
+shape_follow_values(const CaptureShape &before, const Capture &capture, const Names &computed, core::Micros wait_until)
 {
 	const CaptureShape after = shape_of(capture);
 	bool has_new_values = !is_same_text(before.capture.where, capture.where) && before.condition == nullptr;
@@ -216,10 +212,10 @@ shape_follow_values(const CaptureShape &before, const Capture &capture, const Na
 		{
 			/* under the former name of another column, it replaces that one's values with nulls */
 			has_new_values |=
-				now.is_sent &&
-				(now.has_default || std::ranges::any_of(before.capture.renamed, [&](const ColumnAlias &alias) {
-					 return strcmp(alias.old_name, now.name) == 0;
-				 }));
+				now.is_sent && (now.has_default || names_have(computed, now.name) ||
+								std::ranges::any_of(before.capture.renamed, [&](const ColumnAlias &alias) {
+									return strcmp(alias.old_name, now.name) == 0;
+								}));
 			continue;
 		}
 
@@ -238,7 +234,7 @@ shape_follow_values(const CaptureShape &before, const Capture &capture, const Na
 	{
 		/* ALTER TYPE locks no table, and a copy that shares the type cannot read older events after the commit */
 		capture_lock_senders(capture);
-		capture_await_groups(capture, max_wait_for_groups);
+		capture_await_groups(capture, wait_until);
 	}
 	if (has_lost_key)
 		gap_note(capture, psprintf("the key of table %s was replaced", table_name(capture.source)));

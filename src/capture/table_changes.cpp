@@ -20,6 +20,9 @@ namespace queen
 namespace
 {
 
+/* Writers wait so long at most for the consumers of a type that changes. */
+constexpr int64 max_wait_for_groups = 2 * USECS_PER_SEC;
+
 constinit ProcessUtility_hook_type next_table_hook = nullptr;
 
 /* A statement's table, or InvalidOid. */
@@ -90,8 +93,11 @@ watch_capture(Change *change, const Capture &capture, bool by_type, bool is_casc
 		return;
 	shape.uses_changed_type = by_type;
 	shape.is_sound = is_cascade || capture_check_table(capture).message == nullptr;
-	if (change->renames && condition_error(capture) == nullptr)
+	if (change->renames && capture.where != nullptr && condition_error(capture) == nullptr)
+	{
 		shape.condition = condition_parse(capture, capture.source);
+		shape.condition_text = condition_print(capture.source, shape.condition);
+	}
 	change->shapes.append(shape);
 }
 
@@ -169,6 +175,8 @@ sum_of_keys(Capture capture)
 void
 follow_change(const Change &change)
 {
+	const core::Micros wait_until = monotonic_now() + max_wait_for_groups;
+
 	for (const CaptureShape &shape : change.shapes)
 	{
 		LockRelationOid(shape.capture.source, AccessShareLock);
@@ -183,11 +191,11 @@ follow_change(const Change &change)
 		for (const KeySum &keys : change.keys)
 			if (keys.capture.trigger == capture.trigger && sum_of_keys(capture) != keys.sum)
 				key_changes.raise_if_any(capture);
-		shape_follow_values(shape, capture, change.computed);
+		shape_follow_values(shape, capture, change.computed, wait_until);
 	}
 	for (const auto &[capture, table] : change.ended)
 		gap_note(capture, psprintf(get_rel_name(capture.source) == nullptr ? "table %s was dropped"
-																		   : "the trigger of table %s was dropped",
+																		   : "a trigger of table %s was dropped",
 								   table));
 }
 
@@ -207,30 +215,45 @@ computes_column(const AlterTableCmd *command)
 	return !IsA(value, ColumnRef) || !equal(((const ColumnRef *) value)->fields, list_make1(makeString(command->name)));
 }
 
+/* A later command of the statement may hide that from the catalog. */
+const char *
+added_column_with_default(const AlterTableCmd *command)
+{
+	const auto *column = command->subtype == AT_AddColumn ? (const ColumnDef *) command->def : nullptr;
+	const ListCell *cell;
+
+	foreach (cell, column != nullptr ? column->constraints : NIL)
+		if (const auto *rule = (const Constraint *) lfirst(cell);
+			rule->contype == CONSTR_DEFAULT &&
+			!(IsA(rule->raw_expr, A_Const) && ((const A_Const *) rule->raw_expr)->isnull))
+			return column->colname;
+	return nullptr;
+}
+
 bool
 may_change_keys(const CaptureShape &shape, const AlterTableCmd *command)
 {
 	const Capture &capture = shape.capture;
-	const auto keeps_text = [](Oid type) {
-		return type == INT2OID || type == INT4OID || type == INT8OID || type == TEXTOID || type == VARCHAROID;
-	};
+	const bool is_retyped = command->subtype == AT_AlterColumnType;
 
 	if (!shape.is_sound || shape.uses_changed_type ||
-		(command->subtype != AT_AlterColumnType && !sets_expression(command)))
+		!(is_retyped || sets_expression(command) || command->subtype == AT_DropColumn))
 		return false;
 	if (condition_reads(capture, command->name))
 		return true;
-	if (!names_have(capture.partition_by, command->name) && !names_have(key_of(capture), command->name))
+	if (command->subtype == AT_DropColumn ||
+		(!names_have(capture.partition_by, command->name) && !names_have(key_of(capture), command->name)))
 		return false;
-	if (sets_expression(command))
+	if (computes_column(command))
 		return true;
 
 	const auto *column = (const ColumnDef *) command->def;
-
+	const Oid from = get_atttype(capture.source, get_attnum(capture.source, command->name));
+	const Oid to = LookupTypeNameOid(nullptr, column->typeName, true);
 	/* a cast to varchar(n) cuts a value short */
-	return computes_column(command) || (column->raw_default != nullptr && column->typeName->typmods != NIL) ||
-		   !keeps_text(LookupTypeNameOid(nullptr, column->typeName, true)) ||
-		   !keeps_text(get_atttype(capture.source, get_attnum(capture.source, command->name)));
+	const bool keeps_all = is_text_type(to) && (column->raw_default == nullptr || column->typeName->typmods == NIL);
+
+	return is_integer_type(from) ? !is_integer_type(to) && !keeps_all : !is_text_type(from) || !keeps_all;
 }
 
 /* DROP INDEX CONCURRENTLY commits on its way, so this cannot wait for its end. */
@@ -388,7 +411,9 @@ before_alter(Change *change, AlterTableStmt *statement)
 		const auto *command = (const AlterTableCmd *) lfirst(cell);
 
 		if (computes_column(command))
-			change->computed.append(pstrdup(command->name));
+			change->computed.append(command->name);
+		if (const char *added = added_column_with_default(command))
+			change->computed.append(added);
 		/* no rule about types could tell what USING does, so compare the keys before and after */
 		for (const CaptureShape &shape : change->shapes)
 			if (may_change_keys(shape, command))
@@ -456,14 +481,40 @@ after_create(const CreateStmt *statement)
 	}
 }
 
+bool
+condition_may_name(ObjectType type)
+{
+	return type == OBJECT_SCHEMA || type == OBJECT_TYPE || type == OBJECT_DOMAIN || type == OBJECT_COLLATION ||
+		   type == OBJECT_EXTENSION || type == OBJECT_FUNCTION || type == OBJECT_ROUTINE || type == OBJECT_OPERATOR;
+}
+
+void
+before_drop_statement(Change *change, const DropStmt *statement)
+{
+	if (statement->removeType == OBJECT_INDEX)
+		check_dropped_indexes(statement);
+	if (condition_may_name(statement->removeType))
+		watch_names(change, "");
+	if (statement->removeType == OBJECT_TRIGGER)
+	{
+		List *names = list_copy((const List *) linitial(statement->objects));
+		const char *trigger = strVal(llast(names));
+		const Oid table = table_named(makeRangeVarFromNameList(list_delete_last(names)));
+
+		for (const Capture &capture : captures_of(table))
+			if (capture.has("truncate") && strcmp(triggers_on(table).truncate_name, trigger) == 0)
+				change->ended.append({capture, table_name(capture.source)});
+	}
+	before_drop(tables_dropped(statement));
+}
+
 void
 before_rename(Change *change, const RangeVar *relation, ObjectType type, const char *old_name)
 {
 	change->renames = true;
 	if (relation != nullptr)
 		watch_table(change, table_named(relation));
-	if (type == OBJECT_SCHEMA || type == OBJECT_TYPE || type == OBJECT_DOMAIN || type == OBJECT_COLLATION ||
-		type == OBJECT_EXTENSION || type == OBJECT_FUNCTION || type == OBJECT_ROUTINE || type == OBJECT_OPERATOR)
+	if (condition_may_name(type))
 		watch_names(change, type == OBJECT_SCHEMA ? old_name : "");
 }
 
@@ -514,10 +565,8 @@ before_statement(Change *change, Node *statement)
 {
 	if (IsA(statement, AlterTableStmt))
 		before_alter(change, (AlterTableStmt *) statement);
-	else if (IsA(statement, DropStmt) && ((const DropStmt *) statement)->removeType == OBJECT_INDEX)
-		check_dropped_indexes((const DropStmt *) statement);
 	else if (IsA(statement, DropStmt))
-		before_drop(tables_dropped((const DropStmt *) statement));
+		before_drop_statement(change, (const DropStmt *) statement);
 	else if (IsA(statement, DropOwnedStmt))
 		before_drop(captured_tables_with(Anum_pg_class_relowner, roleSpecsToIds(((DropOwnedStmt *) statement)->roles)));
 	else if (const auto *rename = (const RenameStmt *) statement; IsA(statement, RenameStmt))

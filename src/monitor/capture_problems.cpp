@@ -1,13 +1,18 @@
 /*
- * capture_problems.cpp: see capture_problems.h.
+ * capture_problems.cpp: see capture_problems.h. Also queen.list_captures.
  *
- * Raises. Locks: only tables, without waiting. Runs in backends, also on a standby.
+ * Raises. Locks: only tables; the list of captures waits for them. Runs in backends, also on a standby.
  */
 #include "monitor/capture_problems.h"
 
 #include "capture/obstacles.h"
 #include "capture/resend.h"
+#include "monitor/dismissals.h"
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+#include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
+#include "server/settings.h"
 
 namespace queen
 {
@@ -92,7 +97,72 @@ problem_of_resend(const QueueRow *queue, const Resend &resend)
 		.group = resend.group};
 }
 
+/* For a producer, who may know neither the groups nor the rows. */
+const char *
+problem_of_capture(const Capture &capture, const Dismissals &dismissals)
+{
+	LocalArray<Problem> missed = {};
+	QueueRow queue;
+	int count;
+
+	if (const char *message = capture_check(capture).message)
+		return message;
+	if (!queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
+		return nullptr;
+
+	const GroupRow *groups = group_list(queue.queue_id, nullptr, &count);
+	const LocalArray<Resend> resends = resends_read(queue.queue_id);
+	const LocalArray<Gap> gaps = gaps_read(queue.queue_id);
+
+	for (const GroupRow &group : std::span(groups, (Size) count))
+		if (std::ranges::none_of(resends, [&](const Resend &resend) { return is_same_text(resend.group, group.name); }))
+			examine_gaps(&queue, group, {gaps.begin(), gaps.end()}, &missed);
+	for (const Problem &problem : missed)
+		if (!dismissals.hide(problem))
+			return psprintf("a consumer group needs queen.rebuild(). %s", problem.detail);
+	if (std::ranges::any_of(resends, [](const Resend &resend) { return resend.error != nullptr; }))
+		return "its rows cannot be sent again; queen.list_problems() says why";
+	return resends.count > 0 && count > 0 ? "its rows are being sent again" : nullptr;
+}
+
+/* Without the locks, a table that is being altered or dropped would look broken. */
+void
+list_capture(FunctionCallInfo fcinfo, const Capture &found, const Dismissals &dismissals)
+{
+	const ListCell *cell;
+
+	LockRelationOid(found.source, AccessShareLock);
+
+	const Capture capture = capture_of_trigger(found.trigger);
+	const List *tables = OidIsValid(capture.trigger) ? find_all_inheritors(found.source, AccessShareLock, nullptr)
+													 : list_make1_oid(found.source);
+
+	if (OidIsValid(capture.trigger))
+		put_row(fcinfo,
+				{(int64) capture.source, capture.queue, datum_cell(jsonb_parse(capture_listed_options(capture))),
+				 problem_of_capture(capture, dismissals)});
+	foreach (cell, tables)
+		UnlockRelationOid(lfirst_oid(cell), AccessShareLock);
+}
+
 } // namespace
+
+QUEEN_FUNCTION(queen_list_captures)
+
+/* queen.list_captures(options) returns setof (source, queue, options, problem) */
+Datum
+queen_list_captures(PG_FUNCTION_ARGS)
+{
+	const Dismissals dismissals = dismissals_read();
+
+	check_no_options(fcinfo);
+	InitMaterializedSRF(fcinfo, 0);
+	for (const Capture &capture : captures_all())
+		if (memcmp(&capture.tenant, setting_tenant(), UUID_LEN) == 0 &&
+			may_use_queue(fcinfo, Right::producer, name_from_cstring(capture.queue)))
+			list_capture(fcinfo, capture, dismissals);
+	return (Datum) 0;
+}
 
 void
 capture_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const char *only, LocalArray<Problem> *problems)

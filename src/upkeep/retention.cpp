@@ -80,6 +80,7 @@ struct TrimStep
 	bool has_changed;
 	Unread *unread; /* for each group; null if losses are not counted */
 	EraHandle cursors;
+	int32 captured_partitions = -1; /* until it is needed */
 };
 
 /* ---- locks ---- */
@@ -250,6 +251,16 @@ find_partition(int64 partition_id, PartitionRow *row)
 	return found;
 }
 
+bool
+is_of_capture(TrimStep *step, const char *partition)
+{
+	if (strspn(partition, "0123456789") != strlen(partition))
+		return false;
+	if (step->captured_partitions < 0)
+		step->captured_partitions = partitions_captured_into(step->queue);
+	return strtoll(partition, nullptr, 10) < step->captured_partitions;
+}
+
 /* Delete an empty partition if it has been unused for long enough. */
 void
 expire(TrimStep *step, Trim *trim)
@@ -268,7 +279,7 @@ expire(TrimStep *step, Trim *trim)
 	if (used_at >= rules->unused)
 		leave(trim, reached_at(rules, rules->unused, used_at), false);
 	/* a writer of a captured table would have to wait for the transaction that creates it again */
-	else if (capture_uses_partition(step->queue, partition.name))
+	else if (is_of_capture(step, partition.name))
 		leave(trim, reached_at(rules, rules->unused, rules->now), false);
 	/* partition_expire would wait for these. It takes them again, and keeps them if it succeeds */
 	else if (lock_appends(step, trim) && take_lock(step, trim, LockClass::append, log_row))

@@ -39,6 +39,7 @@ fails("ALTER TABLE k $_->[0]", $_->[1], "cannot capture table \"k\" into queue \
 	['DROP CONSTRAINT k_pkey, ADD PRIMARY KEY (id) DEFERRABLE', '55000', 'no suitable primary key'],
 	['DROP id, ADD new_id serial PRIMARY KEY', '42703', 'column "id" does not exist'],
 	['SET UNLOGGED', '0A000', 'unlogged']);
+fails(q{BEGIN; ALTER TABLE k ALTER id TYPE text; INSERT INTO k VALUES ('0077'); ALTER TABLE k ALTER id TYPE int USING id::int}, '0A000', 'changes the values of its key');
 fails('CREATE TABLE heir () INHERITS (k)', '0A000', 'other tables inherit');
 fails('CREATE TABLE heir (LIKE k); ALTER TABLE heir INHERIT k', '0A000', 'other tables inherit');
 sql('ALTER TABLE k DROP CONSTRAINT k_pkey, ADD PRIMARY KEY (other, id); DELETE FROM k WHERE id = 1');

@@ -40,6 +40,7 @@ for (
 	[q{ALTER TYPE mood ADD VALUE 'sad'; ALTER TYPE mood RENAME TO temper; ALTER TYPE temper RENAME TO mood}, 0],
 	['BEGIN; ALTER TABLE t ADD undone int DEFAULT 1; ROLLBACK', 0],
 	['ALTER TABLE t ADD fee int NOT NULL DEFAULT 3', 1],
+	['ALTER TABLE t ADD once int DEFAULT 5, ALTER once SET DEFAULT NULL', 1],
 	['ALTER TABLE t ADD own three', 1],
 	['ALTER TABLE t ADD serial int GENERATED ALWAYS AS IDENTITY', 1],
 	['ALTER TABLE t ALTER n TYPE bigint USING n * 100', 1],
@@ -117,10 +118,20 @@ wait_until(sub { sql("$copy; $pending") == 0 }, 'the rest');
 is(sql('SELECT count(*), count(DISTINCT id) FROM got'), '70000|70000', 'after a crash, it goes on where it was');
 
 sql('CREATE DATABASE restored');
-$node->command_ok(['pg_restore', '-d', $node->connstr('restored'), $dump], 'pg_restore');
+$node->command_ok(['pg_restore', '-d', $node->connstr('restored'), '--section=pre-data', '--section=data', $dump], 'pg_restore');
+$node->poll_query_until('restored', q{SELECT true FROM queen.list_problems('big') WHERE detail ~ 'has not been restored'}) or die 'timed out: the keeper';
+$node->command_ok(['pg_restore', '-d', $node->connstr('restored'), '--section=post-data', $dump], 'and the triggers later');
 $node->safe_psql('restored', q{CREATE TABLE got (id int); SELECT queen.unsubscribe('big', 'test')});
 wait_until(sub { $node->safe_psql('restored', "$copy; $pending") == 0 }, 'the rest');
 is($node->safe_psql('restored', 'SELECT count(DISTINCT id) FROM got'), 70000, 'and after a restore');
+
+# The notes of one transaction are merged in any order, so several queues try it.
+sql(q{CREATE TABLE a (id int PRIMARY KEY, v int); CREATE TABLE b (LIKE a INCLUDING ALL); INSERT INTO a VALUES (1, 1), (2, 1); INSERT INTO b VALUES (3, 1);
+	SELECT queen.declare_capture(t, 'm' || n, '{"partitions": 1}'), queen.subscribe('m' || n, 'test') FROM unnest('{a, b}'::regclass[]) t, generate_series(1, 6) n;
+	SELECT queen.declare_capture('a', 'm1'); ALTER TABLE a ADD w int DEFAULT 1});
+sql(q{BEGIN; ALTER TABLE b ALTER v TYPE int USING 2; ALTER TABLE a ALTER v TYPE int USING 2; COMMIT});
+settle("m$_") for 1 .. 6;
+is(sql(q{SELECT count(DISTINCT (queue, event #> '{after, id}')) FROM seen WHERE queue ~ '^m\d' AND event #> '{after, v}' = '2'}), 18, 'migrations of several tables add up');
 
 # ---- trouble ----
 
@@ -149,7 +160,8 @@ for (
 	['SET session_replication_role = replica; DELETE FROM @ WHERE id = 1', 'gap', ''],
 	['SET session_replication_role = replica; BEGIN; SAVEPOINT s; TRUNCATE @; ROLLBACK TO s; DELETE FROM @ WHERE id = 1; COMMIT', 'gap', ''],
 	["SELECT format('ALTER TABLE @ DISABLE TRIGGER %I', $trigger) \\gexec\nDELETE FROM @ WHERE id = 1; ALTER TABLE @ ENABLE TRIGGER ALL", 'gap', ''],
-	["SELECT format('DROP TRIGGER %I ON @', $trigger) \\gexec\nDELETE FROM @ WHERE id = 1", 'gap', ''],
+	["SELECT format('DROP TRIGGER %I ON \@', $trigger) \\gexec\nDELETE FROM @ WHERE id = 1", 'gap', ''],
+	[q{DROP TRIGGER zz_queen_capture ON @; TRUNCATE @; INSERT INTO @ VALUES (2); SELECT queen.declare_capture('@', 'another')}, 'gap', ''],
 	['DROP TABLE @; CREATE TABLE @ (id int PRIMARY KEY, v int); INSERT INTO @ VALUES (2)', 'gap', ''],
 	[$swap, 'broken', q{SELECT queen.drop_capture('@_old', '@')}],
 	['CREATE SCHEMA @_s; ALTER TABLE @ SET SCHEMA @_s; CREATE TABLE @ (id int PRIMARY KEY, v int); INSERT INTO @ VALUES (2)', 'broken', ''])
@@ -201,7 +213,7 @@ sql(q{SELECT queen.rebuild('r', 'test')});
 wait_until(sub { events('r'); problems('r') !~ /resend/ }, 'the rebuild');
 is(problems('r'), 'capture_gap:critical:other', "and none of another group");
 is(sql(q{SELECT string_agg(message ->> 'op', '') FROM queen.pop('r', 'other', 100)}), 'cd', 'which gets nothing of it');
-is(sql(q{SELECT queen.dismiss_problem('r', 'capture_gap')}) . problems('r'), 1, 'a gap can be dismissed');
+is(sql(q{SELECT queen.dismiss_problem('r', 'capture_gap')}) . problems('r') . problem('r'), 1, 'a gap can be dismissed');
 sql('SET session_replication_role = replica; DELETE FROM r');
 like(problems('r'), qr/gap:critical:other/, 'until the next');
 

@@ -38,6 +38,7 @@ declare('t', q{"where": "n > 2"});
 is(settle('t'), 'd:1 r:2', 'another condition deletes and adds rows');
 fails('ALTER TABLE t ALTER n TYPE int USING n * 10', '0A000', 'which rows meet its condition');
 fails('ALTER TABLE t DROP n', '55000', 'column "n" does not exist.*another option "where"');
+fails('ALTER TABLE t DROP n, ADD n int DEFAULT 0', '0A000', 'which rows meet its condition');
 is(error_of('ALTER TABLE t ALTER n TYPE bigint'), '', 'a new type may keep the rows');
 
 declare('t', q{"where": "state = 'live' AND n > 0"});
@@ -60,6 +61,15 @@ fails(qq{SELECT queen.declare_capture('t', 'q', jsonb_build_object('where', \$\$
 	['m::positive > 0', '0A000', 'domain'],
 	['xmin = xmin', '0A000', 'only stored columns'],
 	['10 / (m - 1) > 0', '22012', 'while capturing row \(id\)=\(1\)']);
+
+sql(q{CREATE COLLATION plain FROM "C"; CREATE TABLE listed (id int PRIMARY KEY, s varchar(9), x text); CREATE ROLE guest LOGIN; GRANT INSERT ON listed TO guest});
+my $condition = q{"where": "s IN ('a', 'b') AND x = ANY ('{a}') AND x < 'b' COLLATE plain"};
+declare('listed', $condition);
+is(error_of(q{\connect - guest
+	CREATE FUNCTION pg_temp.tell() RETURNS bool LANGUAGE plpgsql AS $$BEGIN RAISE 'runs as %', current_user; END$$; CREATE DOMAIN pg_temp.text AS varchar CHECK (pg_temp.tell());
+	ALTER FUNCTION pg_temp.tell RENAME TO told; INSERT INTO listed VALUES (1, 'a', 'a')}), '', "a writer's temporary types do not count");
+is(declare('listed', $condition), 'f', 'nor do its renames change the condition');
+fails('DROP COLLATION plain', '55000', 'condition .* is not valid');
 
 # ---- actor ----
 

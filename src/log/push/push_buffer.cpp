@@ -110,8 +110,11 @@ open_buffer()
 
 /* Many frames get a context of their own: a name between them would keep their block from being freed by a spill. */
 MemoryContext
-context_for_frames()
+context_for_frame(Size size)
 {
+	/* the other contexts would keep its block after it has spilled */
+	if (size > core::segment_target_raw)
+		return TopTransactionContext;
 	if (buffer.frames == nullptr && buffer.bytes > context_keeps * 3 / 4)
 		buffer.frames = GenerationContextCreate(buffer_context, "queen push buffer frames", 0, context_keeps,
 												ALLOCSET_DEFAULT_MAXSIZE);
@@ -434,8 +437,8 @@ push_buffer_add_frame(BufferedPartition *partition, const core::Frame *given, co
 	Assert(!given->addressed || given->has_headers);
 	Assert(!given->erased);
 	note_savepoint();
-	frame =
-		(BufferedFrame *) MemoryContextAlloc(context_for_frames(), sizeof(BufferedFrame) + headers_size + payload_size);
+	frame = (BufferedFrame *) MemoryContextAlloc(context_for_frame(payload_size),
+												 sizeof(BufferedFrame) + headers_size + payload_size);
 	bytes = (uint8 *) (frame + 1);
 	if (headers_size > 0)
 		memcpy(bytes, given->headers.data(), headers_size);
