@@ -6,7 +6,7 @@
  */
 #include "admin/drop.h"
 
-#include "capture/capture.h"
+#include "capture/pace.h"
 #include "handlers/handler_rows.h"
 #include "hotlist/xact_notes.h"
 #include "limits/overrides.h"
@@ -310,6 +310,7 @@ queen_purge_queue(PG_FUNCTION_ARGS)
 			delete_delayed_jobs(name);
 		end_cancelled_jobs(&queue);
 		end_jobs(&queue, JobEnd::purged);
+		capture_note_purge(&queue);
 		continue_offsets(&queue);
 		group_renew_all(queue.queue_id);
 		dropped_file_log(&queue, false);

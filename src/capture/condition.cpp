@@ -43,6 +43,33 @@ check_node(Node *node, void *table)
 	return check_functions_in_node(node, is_unsuitable_function, nullptr) || walk_expression(node, check_node, table);
 }
 
+/* Tools change an enum by giving the column a new type, so a label that it is compared with must not name the old one. */
+bool
+untype_labels(Node *node, void *)
+{
+	if (node == nullptr)
+		return false;
+
+	List *operands = IsA(node, OpExpr)				? ((OpExpr *) node)->args
+					 : IsA(node, ScalarArrayOpExpr) ? ((ScalarArrayOpExpr *) node)->args
+													: NIL;
+
+	if (list_length(operands) == 2 && IsA(linitial(operands), Var) &&
+		type_is_enum(exprType((Node *) linitial(operands))))
+		if (const auto *label = (const Const *) eval_const_expressions(nullptr, (Node *) lsecond(operands));
+			IsA(label, Const) && !label->constisnull)
+		{
+			Oid output;
+			bool is_varlena;
+
+			getTypeOutputInfo(label->consttype, &output, &is_varlena);
+			lsecond(operands) =
+				makeConst(UNKNOWNOID, -1, InvalidOid, -2,
+						  CStringGetDatum(OidOutputFunctionCall(output, label->constvalue)), false, false);
+		}
+	return walk_expression(node, untype_labels, nullptr);
+}
+
 Node *
 parse_text(Oid table, const char *text)
 {
@@ -117,6 +144,10 @@ const char *
 condition_print(Oid table, Node *expression)
 {
 	const int level = output_settings_fix();
+
+	expression = (Node *) copyObjectImpl(expression);
+	(void) untype_labels(expression, nullptr);
+
 	const char *text = deparse_expression(expression, deparse_context_for(get_rel_name(table), table), false, false);
 
 	output_settings_restore(level);
@@ -152,7 +183,8 @@ RowFilter::open(const Capture &capture, Relation table)
 
 	*this = {};
 	if (expression != nullptr)
-		*this = {ExecInitQual(lappend(NIL, expression_planner(expression)), nullptr), CreateStandaloneExprContext()};
+		*this = {ExecInitQual(lappend(NIL, expression_planner(expression)), nullptr), CreateStandaloneExprContext(),
+				 contain_leaked_vars((Node *) expression)};
 }
 
 bool
@@ -161,7 +193,16 @@ RowFilter::passes(TupleTableSlot *row) const
 	if (state == nullptr)
 		return true;
 	context->ecxt_scantuple = row;
-	return ExecQualAndReset(state, context);
+	if (!may_raise)
+		return ExecQualAndReset(state, context);
+
+	bool is_met = false;
+	ErrorData *error = try_in_subtransaction([&] { is_met = ExecQual(state, context); });
+
+	ResetExprContext(context);
+	if (error != nullptr && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION)
+		ReThrowError(error);
+	return is_met;
 }
 
 } // namespace queen

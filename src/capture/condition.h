@@ -31,8 +31,11 @@ struct RowFilter
 {
 	ExprState *state; /* null: all rows pass */
 	ExprContext *context;
+	bool may_raise;
 
 	void open(const Capture &capture, Relation table);
+
+	/* A row whose values make the condition raise an error does not pass, or it could never be deleted. */
 	bool passes(TupleTableSlot *row) const;
 };
 

@@ -123,51 +123,46 @@ read_declaration(FunctionCallInfo fcinfo, Name queue)
 				stored.former_names.count > 0 || stored.firing != wanted.firing || !capture_is_enabled(stored)};
 }
 
-/*
- * Evaluate a new condition for each row, as an index does: a row at which it fails could never be changed or deleted.
- * Delete the rows that leave the capture by it.
- */
 void
-apply_condition(const Declaration &declaration)
+delete_rows_that_leave(const Capture &stored, const Capture &wanted)
 {
-	const auto &[stored, wanted, is_changed] = declaration;
-
-	if (wanted.where == nullptr || is_same_text(wanted.where, stored.where))
+	if (wanted.where == nullptr || is_same_text(wanted.where, stored.where) || !wanted.has("update"))
 		return;
-	LockRelationOid(wanted.source, AccessShareLock);
-	for (const Oid leaf : leaves_of(wanted.source, AccessShareLock))
+	for (const Oid leaf : leaves_of(wanted.source))
 	{
-		Relation rows = table_open(leaf, AccessShareLock);
-		const bool deletes = OidIsValid(stored.trigger) && wanted.has("update");
-		RowFilter earlier = {};
+		Relation rows = table_open(leaf, NoLock);
+		RowFilter earlier;
 		Sender sender;
 
 		sender.open_for_changes(wanted, rows);
-		if (deletes)
-			earlier.open(stored, rows);
+		earlier.open(stored, rows);
 		each_row(rows, [&](TupleTableSlot *row) {
-			if (!sender.wants(row) && deletes && earlier.passes(row))
+			if (!sender.filter.passes(row) && earlier.passes(row))
 				sender.send('d', row, nullptr);
 		});
 		table_close(rows, NoLock);
 	}
 }
 
-/* The problem that the capture shows by itself is about to end, but the copies still lack the changes. */
+/* What other options, and the repair of its triggers, mean for the copies. */
 void
-keep_problem(const Capture &capture, const CaptureObstacle &obstacle)
+follow_declaration(const Capture &stored, const Capture &wanted)
 {
-	if (obstacle.message != nullptr)
-		gap_note(capture, psprintf("table %s was captured while %s", table_name(capture.source), obstacle.message));
-}
+	const char *table = table_name(stored.source);
 
-void
-note_replaced_tables(const Capture &capture)
-{
-	for (const Capture &other : captures_all())
-		if (other.is_into(&capture.tenant, capture.queue) &&
-			std::ranges::count(tables_with_former_names(other), capture.source) > 0)
-			keep_problem(other, capture_check_name(other));
+	capture_lock_senders(stored);
+	if (!capture_is_enabled(stored))
+		(void) gap_note(stored, psprintf("a trigger of table %s was disabled", table));
+	if (std::ranges::any_of(std::array{"insert", "update", "delete", "truncate"},
+							[&](const char *operation) { return wanted.has(operation) && !stored.has(operation); }))
+		(void) gap_note(stored, psprintf("the capture of table %s had fewer operations", table));
+	delete_rows_that_leave(stored, wanted);
+	shape_follow_values(shape_of(stored), wanted, {}, 0);
+	for (const ColumnAlias &alias : stored.renamed)
+		if (std::ranges::none_of(wanted.renamed,
+								 [&](const ColumnAlias &kept) { return strcmp(kept.old_name, alias.old_name) == 0; }))
+			ereport(NOTICE, (errmsg("column \"%s\" is no longer sent as \"%s\"", alias.name, alias.old_name),
+							 errhint("Pass option \"renamed\" while a consumer reads the old name.")));
 }
 
 } // namespace
@@ -192,9 +187,7 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 	/* a call that changes nothing neither waits for the table's writers, nor creates a partition that they need */
 	if (is_changed)
 	{
-		if (!OidIsValid(stored.trigger))
-			apply_condition(declaration);
-		else
+		if (OidIsValid(stored.trigger))
 			capture_lock_senders(stored);
 		LockRelationOid(wanted.source, ShareRowExclusiveLock);
 		declaration = read_declaration(fcinfo, queue);
@@ -204,15 +197,10 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 	if (!is_changed)
 		PG_RETURN_BOOL(false);
 	if (OidIsValid(stored.trigger))
-	{
-		keep_problem(stored, capture_check_triggers(stored));
-		capture_lock_senders(stored);
-		apply_condition(declaration);
-		shape_follow_values(shape_of(stored), wanted, {}, 0);
-	}
-	else
-		note_replaced_tables(wanted);
+		follow_declaration(stored, wanted);
 	capture_store(wanted);
+	if (!OidIsValid(stored.trigger))
+		gap_note_succession(wanted, true);
 	capture_settle_truncate_triggers(wanted.source);
 	capture_note_key(wanted);
 	PG_RETURN_BOOL(true);
@@ -237,8 +225,10 @@ queen_drop_capture(PG_FUNCTION_ARGS)
 
 	const ObjectAddress trigger = {TriggerRelationId, capture.trigger, 0};
 
-	keep_problem(capture, capture_check_triggers(capture));
-	keep_problem(capture, capture_check_name(capture));
+	if (capture_check_name(capture).message != nullptr)
+		(void) gap_note(capture, psprintf("table %s was replaced by another", table_name(source)));
+	else
+		gap_note_end(capture);
 	performDeletion(&trigger, DROP_RESTRICT, 0);
 	capture_settle_truncate_triggers(source);
 	PG_RETURN_BOOL(true);

@@ -23,11 +23,11 @@ enum NoteColumn : int
 	note_col_at,
 	note_col_weight,
 	note_col_code,
-	note_col_json,
+	note_col_content,
 	note_cols,
 };
 
-constexpr const char *note_codes[] = {"gap of a capture", "resend of a capture"};
+constexpr const char *note_codes[] = {"gap of a capture", "resend of a capture", "end of a capture"};
 
 void
 open_notes(IndexScan *scan, LOCKMODE mode)
@@ -43,7 +43,7 @@ gap_store(Gap gap)
 	appendStringInfo(json, "{\"cause\": %s", json_string(gap.cause));
 	append_names(json, "rebuilt", gap.rebuilt);
 	appendStringInfoChar(json, '}');
-	gap.note.json = json->data;
+	gap.note.content = json->data;
 	note_store(gap.note);
 }
 
@@ -63,7 +63,7 @@ notes_read(NoteKind kind, int64 queue_id)
 	while (index_scan_next(&scan))
 		if (strcmp(slot_cstring(scan.slot, note_col_code), note_codes[(int) kind]) == 0)
 			notes.append({kind, slot_int8(scan.slot, note_col_queue_id), slot_int8(scan.slot, note_col_key),
-						  slot_int8(scan.slot, note_col_at), slot_cstring(scan.slot, note_col_json),
+						  slot_int8(scan.slot, note_col_at), slot_cstring(scan.slot, note_col_content),
 						  row_is_own(scan.slot)});
 	index_scan_close(&scan);
 	return notes;
@@ -78,7 +78,7 @@ note_store(const CaptureNote &note)
 									 TimestampTzGetDatum(note.at),
 									 Int64GetDatum(0),
 									 CStringGetTextDatum(note_codes[(int) note.kind]),
-									 CStringGetTextDatum(note.json)};
+									 CStringGetTextDatum(note.content)};
 	const bool nulls[note_cols] = {};
 	ItemPointerData tid;
 	IndexScan scan;
@@ -114,7 +114,7 @@ gaps_read(int64 queue_id)
 	{
 		NullableDatum values[lengthof(fields)];
 
-		json_object_read(DatumGetJsonbP(jsonb_parse(note.json)), "gap", fields, values);
+		json_object_read(DatumGetJsonbP(jsonb_parse(note.content)), "gap", fields, values);
 		gaps.append(
 			{note, values[0].isnull ? "" : TextDatumGetCString(values[0].value), names_option(values[1], "rebuilt")});
 	}
@@ -122,26 +122,59 @@ gaps_read(int64 queue_id)
 }
 
 /* Each transaction adds its own, since a rebuild that begins before its commit must not close it. */
-void
-gap_note(const QueueRow *queue, const char *cause)
+bool
+gap_note(const QueueRow *queue, const char *cause, const char *group)
 {
+	Gap own = {{NoteKind::gap, queue->queue_id, 0, GetCurrentTimestamp()}, cause};
+	int count = 0;
+	const GroupRow *groups = group != nullptr ? group_list(queue->queue_id, nullptr, &count) : nullptr;
+
+	for (const GroupRow &other : std::span(groups, (Size) count))
+		if (strcmp(other.name, group) != 0)
+			own.rebuilt.append(other.name);
 	for (const Gap &gap : gaps_read(queue->queue_id))
 	{
-		if (strcmp(gap.cause, cause) == 0 && gap.note.is_own)
-			return;
-		if (strcmp(gap.cause, cause) == 0)
-			note_delete(gap.note);
+		if (group != nullptr || strcmp(gap.cause, cause) != 0)
+			continue;
+		if (gap.note.is_own)
+			return false;
+		note_delete(gap.note);
 	}
-	gap_store({{NoteKind::gap, queue->queue_id, 0, GetCurrentTimestamp()}, cause});
+	gap_store(own);
+	return true;
 }
 
-void
+bool
 gap_note(const Capture &capture, const char *cause)
 {
 	QueueRow queue;
 
+	return !queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue) || gap_note(&queue, cause);
+}
+
+void
+gap_note_end(const Capture &capture)
+{
+	QueueRow queue;
+
 	if (queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
-		gap_note(&queue, cause);
+		note_store({NoteKind::end, queue.queue_id, 0, GetCurrentTimestamp(), table_name(capture.source)});
+}
+
+void
+gap_note_succession(const Capture &capture, bool is_new)
+{
+	QueueRow queue;
+
+	if (!queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
+		return;
+	for (const CaptureNote &end : notes_read(NoteKind::end, queue.queue_id))
+		if (strcmp(end.content, table_name(capture.source)) == 0 ||
+			(is_new && (end.is_own || captures_into(&queue).count == 1)))
+		{
+			(void) gap_note(&queue, psprintf("the capture of table %s was dropped and replaced", end.content));
+			note_delete(end);
+		}
 }
 
 void

@@ -15,6 +15,7 @@ enum class NoteKind
 {
 	gap,
 	resend,
+	end, /* of a capture, by drop_capture */
 };
 
 struct CaptureNote
@@ -23,7 +24,7 @@ struct CaptureNote
 	int64 queue_id;
 	int64 key; /* 0 until it is stored */
 	TimestampTz at;
-	const char *json;
+	const char *content;
 	bool is_own; /* this transaction wrote it */
 };
 
@@ -48,10 +49,17 @@ struct Gap
 
 LocalArray<Gap> gaps_read(int64 queue_id);
 
-void gap_note(const QueueRow *queue, const char *cause);
+/* Returns false if this transaction has noted it before. Does nothing if the queue is missing. */
+bool gap_note(const Capture &capture, const char *cause);
 
-/* Does nothing if the queue is missing. */
-void gap_note(const Capture &capture, const char *cause);
+/* For one group, or with null for all. */
+bool gap_note(const QueueRow *queue, const char *cause, const char *group = nullptr);
+
+/* A capture that is dropped leaves a gap only if another takes its place. */
+void gap_note_end(const Capture &capture);
+
+/* Call when a capture has been created, or its table has got another name. */
+void gap_note_succession(const Capture &capture, bool is_new);
 
 /* The group has rebuilt its copy since the gaps with these keys. */
 void gaps_close(int64 queue_id, const char *group, const LocalArray<int64> &keys);

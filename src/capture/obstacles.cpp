@@ -113,14 +113,17 @@ capture_check_triggers(const Capture &capture)
 CaptureObstacle
 capture_check_name(const Capture &capture)
 {
-	const auto is_alike = [&](const Capture &other) { return other.is_into(&capture.tenant, capture.queue); };
+	const Names &names = capture.former_names;
 
-	for (const Oid table : tables_with_former_names(capture))
-		if (std::ranges::none_of(captures_of(table), is_alike))
+	for (int i = 0; i < names.count; i += 2)
+		if (const Oid table = get_relname_relid(names.items[i + 1], get_namespace_oid(names.items[i], true));
+			table != capture.source &&
+			(get_rel_relkind(table) == RELKIND_RELATION || get_rel_relkind(table) == RELKIND_PARTITIONED_TABLE))
 			return {ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
 					psprintf("another table has taken its former name %s", table_name(table)),
-					"If that replaces it, move the capture there and call queen.rebuild(). Otherwise call "
-					"queen.declare_capture() again."};
+					psprintf("If that replaces it, call queen.drop_capture(%s, %s), declare the new table, and call "
+							 "queen.rebuild(). To keep this capture, declare it again.",
+							 quote_literal_cstr(table_name(capture.source)), quote_literal_cstr(capture.queue))};
 	return {};
 }
 
@@ -134,28 +137,19 @@ capture_check_catalog(const Capture &capture)
 	return {};
 }
 
-LocalArray<Oid>
-tables_with_former_names(const Capture &capture)
-{
-	const Names &names = capture.former_names;
-	LocalArray<Oid> tables = {};
-
-	for (int i = 0; i < names.count; i += 2)
-		if (const Oid table = get_relname_relid(names.items[i + 1], get_namespace_oid(names.items[i], true));
-			table != capture.source &&
-			(get_rel_relkind(table) == RELKIND_RELATION || get_rel_relkind(table) == RELKIND_PARTITIONED_TABLE))
-			tables.append(table);
-	return tables;
-}
-
 CaptureObstacle
 capture_check(const Capture &capture)
 {
+	bool is_detaching = false;
 	QueueRow queue;
 
 	for (const auto check : {capture_check_table, capture_check_sender, capture_check_triggers, capture_check_name})
 		if (const CaptureObstacle obstacle = check(capture); obstacle.message != nullptr)
 			return obstacle;
+	(void) find_inheritance_children_extended(capture.source, false, NoLock, &is_detaching, nullptr);
+	if (is_detaching)
+		return {ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, "one of its partitions is half detached",
+				"Unless that statement still runs, end it with ALTER TABLE ... DETACH PARTITION ... FINALIZE."};
 	/* ENABLE TRIGGER did that in version 1.4 */
 	if (capture.firing != TRIGGER_FIRES_ALWAYS)
 		return {ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,

@@ -35,9 +35,6 @@ CaptureObstacle capture_check(const Capture &capture);
 
 CaptureObstacle capture_lacks_key(const Capture &capture);
 
-/* The other tables that have a name which the captured one has had. */
-LocalArray<Oid> tables_with_former_names(const Capture &capture);
-
 /* Raise if a table that is to come under a capture, or one below it, sends to the same queue by itself. */
 void capture_check_partitions(const Capture &capture, Oid table);
 

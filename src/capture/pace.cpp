@@ -5,6 +5,7 @@
  */
 #include "capture/pace.h"
 
+#include "capture/notes.h"
 #include "log/catalog/partitions.h"
 #include "log/pop/cursor_moves.h"
 #include "server/clock.h"
@@ -52,7 +53,7 @@ is_at_work(const Cursor &cursor)
 /* Call visit(view, partition_id, ends, cursor, target) where the group has not reached the place. */
 template <typename Visit>
 void
-each_partition_behind(const QueueRow *queue, const GroupRow &group, const LogPlace &place, Visit visit)
+each_partition_behind(const QueueRow *queue, const GroupRow &group, const LogEnds &place, Visit visit)
 {
 	with_log_view([&](LogView *view) {
 		for (int i = 0; i + 1 < place.count; i += 2)
@@ -81,12 +82,14 @@ each_partition_behind(const QueueRow *queue, const GroupRow &group, const LogPla
 
 } // namespace
 
-LogPlace
+LogEnds
 place_at_end(const QueueRow *queue)
 {
-	LogPlace place = {};
+	LogEnds place = {};
 	const int32 count = partitions_captured_into(queue);
 
+	if (count == 0)
+		return place;
 	with_log_view([&](LogView *view) {
 		for (int32 number = 0; number < count; number++)
 		{
@@ -105,7 +108,7 @@ place_at_end(const QueueRow *queue)
 }
 
 Backlog
-place_backlog(const QueueRow *queue, std::span<const GroupRow> groups, const LogPlace &place)
+place_backlog(const QueueRow *queue, std::span<const GroupRow> groups, const LogEnds &place)
 {
 	Backlog backlog = {};
 	int64 most = 0;
@@ -125,9 +128,9 @@ place_backlog(const QueueRow *queue, std::span<const GroupRow> groups, const Log
 }
 
 void
-place_skip_to(const QueueRow *queue, const GroupRow &group, const LogPlace &place)
+place_skip_to(const QueueRow *queue, const GroupRow &group, const LogEnds &place)
 {
-	LogPlace targets = {};
+	LogEnds targets = {};
 	CursorMoves moves = {*queue, group};
 
 	each_partition_behind(queue, group, place,
@@ -163,15 +166,33 @@ capture_await_groups(const Capture &capture, int64 deadline)
 	if (!queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue))
 		return;
 
-	const LogPlace place = place_at_end(&queue);
+	const LogEnds place = place_at_end(&queue);
 	const GroupRow *groups = group_list(queue.queue_id, nullptr, &count);
+	Backlog backlog;
 
-	while (place_backlog(&queue, {groups, (Size) count}, place).events > 0 && monotonic_now() < deadline)
+	while ((backlog = place_backlog(&queue, {groups, (Size) count}, place)).events > 0 && monotonic_now() < deadline)
 	{
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 10, PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
 	}
+	if (backlog.events > 0)
+		ereport(WARNING,
+				(errcode(ERRCODE_WARNING),
+				 errmsg("a consumer group of queue \"%s\" has unread events with the old form of a type", queue.name),
+				 errhint("If it fails at them, call queen.rebuild().")));
+}
+
+void
+capture_note_purge(const QueueRow *queue)
+{
+	const LogEnds place = queue->kind == QueueKind::log ? place_at_end(queue) : LogEnds{};
+	int count = 0;
+	const GroupRow *groups = place.count > 0 ? group_list(queue->queue_id, nullptr, &count) : nullptr;
+
+	for (const GroupRow &group : std::span(groups, (Size) count))
+		if (place_backlog(queue, {&group, 1}, place).events > 0)
+			(void) gap_note(queue, "the queue was purged of unread events", group.name);
 }
 
 } // namespace queen

@@ -11,10 +11,10 @@ namespace queen
 {
 
 /* The id of each partition, followed by an offset in it. */
-using LogPlace = LocalArray<int64>;
+using LogEnds = LocalArray<int64>;
 
 /* Where those partitions end now. */
-LogPlace place_at_end(const QueueRow *queue);
+LogEnds place_at_end(const QueueRow *queue);
 
 struct Backlog
 {
@@ -22,13 +22,16 @@ struct Backlog
 	const char *group; /* the slowest; null without any events */
 };
 
-Backlog place_backlog(const QueueRow *queue, std::span<const GroupRow> groups, const LogPlace &place);
+Backlog place_backlog(const QueueRow *queue, std::span<const GroupRow> groups, const LogEnds &place);
 
 /* Move a group to the place, except where a consumer is at work: its events might take effect after later ones. */
-void place_skip_to(const QueueRow *queue, const GroupRow &group, const LogPlace &place);
+void place_skip_to(const QueueRow *queue, const GroupRow &group, const LogEnds &place);
 
-/* Wait until all groups have completed what a capture has sent, but at most until a time of monotonic_now(). */
+/* Wait until all groups have completed what a capture has sent, but at most until a time of monotonic_now(). Then it warns. */
 void capture_await_groups(const Capture &capture, int64 deadline);
+
+/* Note a gap for each group that has unread events in a log that is being purged. */
+void capture_note_purge(const QueueRow *queue);
 
 } // namespace queen
 

@@ -9,6 +9,7 @@
 
 #include "capture/obstacles.h"
 #include "capture/sender.h"
+#include "message/dead_letters.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/clock.h"
@@ -30,8 +31,8 @@ constexpr int64 batches_per_wait = 8;
 
 constexpr core::Micros error_delay = 10 * USECS_PER_SEC;
 
-/* A prepared transaction does not tell the keeper of its commit. */
-constexpr core::Micros look_interval = USECS_PER_MINUTE;
+/* Neither a restore nor the commit of a prepared transaction tells the keeper. */
+constexpr core::Micros look_interval = 5 * USECS_PER_SEC;
 
 /* ---- the note ---- */
 
@@ -97,7 +98,7 @@ resend_store(Resend resend)
 	append_names(key, "key", resend.walk.last_key);
 	out.append(key->data);
 	out.close('}');
-	resend.note.json = TextDatumGetCString(out.finish());
+	resend.note.content = TextDatumGetCString(out.finish());
 	note_store(resend.note);
 }
 
@@ -113,7 +114,7 @@ resend_of(const CaptureNote &note)
 	const auto &[origin, group, tables, gaps, place, slowest, error, empties, is_begun, batches, backlog, leaf, index,
 				 rows, key, captures] = values;
 
-	json_object_read(DatumGetJsonbP(jsonb_parse(note.json)), "resend", fields, values);
+	json_object_read(DatumGetJsonbP(jsonb_parse(note.content)), "resend", fields, values);
 	return {
 		note,
 		text_field(origin),
@@ -277,7 +278,7 @@ send_some(Resend *resend, const QueueRow *queue)
 	leave_room_for_writers();
 	if (!with_capture(queue, (Oid) resend->tables.items[0],
 					  [&](const Capture &capture) { has_more = resend->walk.send_next(capture, resend->group); }))
-		gap_note(queue, "a capture ended while its rows were being sent again");
+		gap_note(queue, "a capture ended while its rows were being sent again", resend->group);
 	if (!has_more)
 	{
 		resend->tables = {resend->tables.items + 1, resend->tables.count - 1};
@@ -287,6 +288,19 @@ send_some(Resend *resend, const QueueRow *queue)
 		return !TransactionIdIsValid(resend->walk.blocker);
 	resend->batches++;
 	return true;
+}
+
+void
+end_rebuild(const Resend &resend, const QueueRow *queue)
+{
+	const DeadChoice letters = {queue->queue_id, &queue->tenant, name_from_cstring(queue->name), true,
+								name_from_cstring(resend.group)};
+
+	gaps_close(queue->queue_id, resend.group, resend.gaps);
+	/* one may be the emptying, and retrying any would spoil the copy */
+	if (dead_letters_any(&letters, nullptr))
+		(void) gap_note(queue, "the group had dead letters after its rebuild, which must be deleted first",
+						resend.group);
 }
 
 enum class Turn
@@ -362,7 +376,7 @@ take_turn(Resend *resend, const LocalArray<Resend> &all)
 	else if (resend->tables.count == 0)
 	{
 		if (resend->group != nullptr)
-			gaps_close(queue.queue_id, resend->group, resend->gaps);
+			end_rebuild(*resend, &queue);
 		return Turn::ended;
 	}
 	else if (!send_some(resend, &queue))

@@ -26,8 +26,8 @@ struct Resend
 	bool empties;			  /* the group has yet to be told to empty its copy */
 	bool is_begun;
 	RowWalk walk;
-	int64 batches;	/* since the groups last caught up */
-	LogPlace place; /* which they must reach before it goes on */
+	int64 batches; /* since the groups last caught up */
+	LogEnds place; /* which they must reach before it goes on */
 	Backlog backlog;
 	const char *error; /* of the last attempt, or null */
 };

@@ -138,7 +138,7 @@ send_batch(RowWalk *walk, const Capture &capture, const char *group, Relation ta
 			 !is_cut && scan.next();)
 		{
 			/* a row that enters the condition later sends its own event */
-			TM_Result result = sender.wants(scan.slot) ? lock_newest(scan, LockWaitSkip, locked) : TM_Invisible;
+			TM_Result result = sender.filter.passes(scan.slot) ? lock_newest(scan, LockWaitSkip, locked) : TM_Invisible;
 
 			/* a wait with rows locked would hold up their writers, or deadlock */
 			if (result == TM_WouldBlock && rows == 0)
@@ -150,7 +150,7 @@ send_batch(RowWalk *walk, const Capture &capture, const char *group, Relation ta
 				break;
 			}
 			ExecCopySlot(last, scan.slot);
-			if (result == TM_Ok && sender.wants(locked))
+			if (result == TM_Ok && sender.filter.passes(locked))
 			{
 				with_row_context(per_row, [&] { sender.send('r', nullptr, locked); });
 				rows++;

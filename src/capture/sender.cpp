@@ -177,20 +177,6 @@ Sender::open_for_rows(const Capture &declared, Relation table, const char *group
 	open_sender(this, declared, table, declared.actor != nullptr ? "\"actor\":null," : "", group);
 }
 
-bool
-Sender::wants(TupleTableSlot *row) const
-{
-	RowInHand at = {this, row};
-	ErrorContextCallback context = {error_context_stack, queen_capture_context, &at};
-
-	error_context_stack = &context;
-
-	const bool passes = filter.passes(row);
-
-	error_context_stack = context.previous;
-	return passes;
-}
-
 void
 Sender::send(char op, TupleTableSlot *before, TupleTableSlot *after)
 {
@@ -248,23 +234,21 @@ capture_create_queue(const Capture &capture)
 bool
 capture_applies(const Capture &capture)
 {
-	static constinit TransactionId warned_in = InvalidTransactionId;
-
 	if (SessionReplicationRole != SESSION_REPLICATION_ROLE_REPLICA)
 		return capture.firing == TRIGGER_FIRES_ALWAYS || capture.firing == TRIGGER_FIRES_ON_ORIGIN;
 	/* the events come with the rows */
 	if (IsLogicalWorker() ? tables_are_subscribed() : loading_here() || loading_now())
 		return false;
-	gap_note(capture, psprintf("table %s was written %s", table_name(capture.source),
-							   IsLogicalWorker() ? "by a subscription" : "while session_replication_role was replica"));
-	if (!IsLogicalWorker() && warned_in != GetTopTransactionId())
+	if (gap_note(capture,
+				 psprintf("table %s was written %s", table_name(capture.source),
+						  IsLogicalWorker() ? "by a subscription" : "while session_replication_role was replica")) &&
+		!IsLogicalWorker())
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),
 				 errmsg("changes of table \"%s\" are not sent to queue \"%s\"", get_rel_name(capture.source),
 						capture.queue),
 				 errdetail("session_replication_role is \"replica\"."),
 				 errhint("Call queen.rebuild() for each consumer group, which empties its copy and fills it again.")));
-	warned_in = GetTopTransactionId();
 	return false;
 }
 
@@ -283,7 +267,7 @@ send_all_rows(const Capture &capture, Oid table, char op)
 			sender.announce('t', capture.partitions);
 		else
 			each_row(rows, [&](TupleTableSlot *row) {
-				if (sender.wants(row))
+				if (sender.filter.passes(row))
 					sender.send(op, op == 'd' ? row : nullptr, op == 'c' ? row : nullptr);
 			});
 		table_close(rows, NoLock);

@@ -32,9 +32,6 @@ struct Sender
 	void open_for_changes(const Capture &declared, Relation table);
 	void open_for_rows(const Capture &declared, Relation table, const char *group);
 
-	/* Does the row meet the capture's condition? */
-	bool wants(TupleTableSlot *row) const;
-
 	/* One of the rows may be null. */
 	void send(char op, TupleTableSlot *before, TupleTableSlot *after);
 

@@ -142,7 +142,8 @@ shape_of(const Capture &capture)
 		column->type = getBaseTypeAndTypmod(attribute->atttypid, &column->modifier);
 		column->structure = structure_of(column->type);
 		column->is_sent = capture_sends(capture, key, attribute);
-		column->is_key = names_have(key, column->name) || names_have(capture.partition_by, column->name);
+		column->is_key = names_have(key, column->name);
+		column->chooses_partition = names_have(capture.partition_by, column->name);
 		column->has_default =
 			attribute->atthasdef || attribute->attidentity != '\0' || get_typdefault(attribute->atttypid) != nullptr;
 	}
@@ -182,7 +183,10 @@ shape_follow_names(const CaptureShape &before, Capture *capture)
 										  }) -
 						   aliases.begin());
 	if (!is_same_text(before.schema, now.schema) || !is_same_text(before.table, now.table))
+	{
 		follow_table_name(capture, before.schema, before.table);
+		gap_note_succession(*capture, false);
+	}
 	if (before.condition != nullptr && is_same_text(capture->where, before.capture.where) &&
 		!is_same_text(condition_print(capture->source, before.condition), before.condition_text))
 		capture->where = condition_print(capture->source, before.condition);
@@ -222,7 +226,7 @@ shape_follow_values(const CaptureShape &before, const Capture &capture, const Na
 		const ColumnShape &old = before.columns.items[i];
 		const bool differs_within = before.uses_changed_type && now.is_sent && old.structure != now.structure;
 
-		if (differs_within && now.is_key)
+		if (differs_within && (now.is_key || now.chooses_partition))
 			key_changes.raise_if_any(capture);
 		has_new_structure |= differs_within;
 		has_lost_key |= old.is_key && !now.is_key;

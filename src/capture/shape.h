@@ -20,6 +20,7 @@ struct ColumnShape
 	uint64 structure; /* a hash of the labels and attributes within its type */
 	bool is_sent;
 	bool is_key;
+	bool chooses_partition;
 	bool has_default;
 };
 

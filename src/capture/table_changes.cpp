@@ -60,6 +60,7 @@ struct Change
 	bool renames;
 	LocalArray<CaptureShape> shapes;
 	LocalArray<EndedCapture> ended;
+	List *emptied; /* partitions that have sent their deletions */
 
 	/* ALTER TABLE */
 	Oid table;
@@ -143,8 +144,11 @@ watch_dropped(Change *change, Oid class_id, Oid object)
 		watch_users_of_type(change, get_rel_type_id(object), true);
 	}
 	else if (class_id == TriggerRelationId)
-		if (const Capture capture = capture_of_trigger(object); capture.trigger == object)
-			change->ended.append({capture, table_name(capture.source)});
+		if (const Capture capture = capture_of_trigger(object);
+			capture.trigger == object ||
+			(OidIsValid(capture.trigger) && capture.has("truncate") &&
+			 get_rel_relkind(capture.table) == RELKIND_RELATION && !list_member_oid(change->emptied, capture.table)))
+			change->ended.append({capture, table_name(capture.table)});
 	MemoryContextSwitchTo(caller);
 }
 
@@ -194,9 +198,13 @@ follow_change(const Change &change)
 		shape_follow_values(shape, capture, change.computed, wait_until);
 	}
 	for (const auto &[capture, table] : change.ended)
-		gap_note(capture, psprintf(get_rel_name(capture.source) == nullptr ? "table %s was dropped"
-																		   : "a trigger of table %s was dropped",
-								   table));
+	{
+		const bool is_dropped = get_rel_name(capture.table) == nullptr;
+
+		/* a partition also loses its trigger when it is detached, or with its table */
+		if (capture.table == capture.source || (is_dropped && OidIsValid(capture_of_trigger(capture.trigger).trigger)))
+			(void) gap_note(capture, psprintf("%stable %s was dropped", is_dropped ? "" : "a trigger of ", table));
+	}
 }
 
 /* ---- new values for a key ---- */
@@ -323,7 +331,7 @@ tables_dropped(const DropStmt *statement)
 }
 
 void
-before_drop(const List *tables)
+before_drop(Change *change, const List *tables)
 {
 	const ListCell *cell;
 
@@ -341,6 +349,8 @@ before_drop(const List *tables)
 			check_table_owner(table);
 		LockRelationOid(get_partition_parent(table, true), AccessExclusiveLock);
 		LockRelationOid(table, AccessExclusiveLock);
+		for (const Oid leaf : leaves_of(table))
+			change->emptied = lappend_oid(change->emptied, leaf);
 		for (const Capture &capture : captures_of(table))
 			if (capture.source != table)
 				send_all_rows(capture, table, 'd');
@@ -489,6 +499,20 @@ condition_may_name(ObjectType type)
 }
 
 void
+before_trigger_goes(Change *change, const RangeVar *relation, const char *trigger)
+{
+	const Oid table = table_named(relation);
+
+	for (Capture &capture : captures_of(table))
+		if (strcmp(capture.trigger_name, trigger) == 0 ||
+			(capture.has("truncate") && strcmp(triggers_on(table).truncate_name, trigger) == 0))
+		{
+			capture.table = capture.source;
+			change->ended.append({capture, table_name(table)});
+		}
+}
+
+void
 before_drop_statement(Change *change, const DropStmt *statement)
 {
 	if (statement->removeType == OBJECT_INDEX)
@@ -499,13 +523,10 @@ before_drop_statement(Change *change, const DropStmt *statement)
 	{
 		List *names = list_copy((const List *) linitial(statement->objects));
 		const char *trigger = strVal(llast(names));
-		const Oid table = table_named(makeRangeVarFromNameList(list_delete_last(names)));
 
-		for (const Capture &capture : captures_of(table))
-			if (capture.has("truncate") && strcmp(triggers_on(table).truncate_name, trigger) == 0)
-				change->ended.append({capture, table_name(capture.source)});
+		before_trigger_goes(change, makeRangeVarFromNameList(list_delete_last(names)), trigger);
 	}
-	before_drop(tables_dropped(statement));
+	before_drop(change, tables_dropped(statement));
 }
 
 void
@@ -555,6 +576,7 @@ is_about_tables(const Node *statement)
 	return IsA(statement, AlterTableStmt) || IsA(statement, CreateStmt) || IsA(statement, CreateForeignTableStmt) ||
 		   IsA(statement, DropStmt) || IsA(statement, DropOwnedStmt) || IsA(statement, ReassignOwnedStmt) ||
 		   IsA(statement, RenameStmt) || IsA(statement, AlterObjectSchemaStmt) ||
+		   (IsA(statement, CreateTrigStmt) && ((const CreateTrigStmt *) statement)->replace) ||
 		   (IsA(statement, AlterEnumStmt) && ((const AlterEnumStmt *) statement)->oldVal != nullptr) ||
 		   (IsA(statement, CreateExtensionStmt) &&
 			strcmp(((const CreateExtensionStmt *) statement)->extname, "queen_cluster") == 0);
@@ -568,11 +590,14 @@ before_statement(Change *change, Node *statement)
 	else if (IsA(statement, DropStmt))
 		before_drop_statement(change, (const DropStmt *) statement);
 	else if (IsA(statement, DropOwnedStmt))
-		before_drop(captured_tables_with(Anum_pg_class_relowner, roleSpecsToIds(((DropOwnedStmt *) statement)->roles)));
+		before_drop(change,
+					captured_tables_with(Anum_pg_class_relowner, roleSpecsToIds(((DropOwnedStmt *) statement)->roles)));
 	else if (const auto *rename = (const RenameStmt *) statement; IsA(statement, RenameStmt))
 		before_rename(change, rename->relation, rename->renameType, rename->subname);
 	else if (const auto *move = (const AlterObjectSchemaStmt *) statement; IsA(statement, AlterObjectSchemaStmt))
 		before_rename(change, move->relation, move->objectType, "");
+	else if (const auto *trigger = (const CreateTrigStmt *) statement; IsA(statement, CreateTrigStmt))
+		before_trigger_goes(change, trigger->relation, trigger->trigname);
 	else if (IsA(statement, AlterEnumStmt))
 		before_relabel(change, (const AlterEnumStmt *) statement);
 }

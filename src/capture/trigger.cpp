@@ -141,7 +141,7 @@ send_correction(Sender *sender, Relation table, TupleTableSlot *row, bool said_e
 
 	present.open(sender->capture, table);
 	present.start(SnapshotSelf, present.key_of(row), BTEqualStrategyNumber);
-	if (present.next() && has_same_key(sender->format, row, present.slot) && sender->wants(present.slot))
+	if (present.next() && has_same_key(sender->format, row, present.slot) && sender->filter.passes(present.slot))
 	{
 		if (!said_exists ||
 			(sender->capture.has("update") && !rows_are_identical(sender->format.columns, row, present.slot)))
@@ -210,7 +210,7 @@ capture_row(FunctionCallInfo fcinfo, const TriggerData *call)
 
 	/* a row that enters the condition is inserted, and one that leaves it is deleted */
 	const auto if_wanted = [&](TupleTableSlot *row) {
-		return row != nullptr && statement->sender.wants(row) ? row : nullptr;
+		return row != nullptr && statement->sender.filter.passes(row) ? row : nullptr;
 	};
 	TupleTableSlot *before = if_wanted(is_insert ? nullptr : call->tg_trigslot);
 	TupleTableSlot *after = if_wanted(is_insert									? call->tg_trigslot

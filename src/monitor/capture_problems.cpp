@@ -59,7 +59,7 @@ examine_gaps(const QueueRow *queue, const GroupRow &group, std::span<const Gap> 
 			{.severity = Severity::critical,
 			 .code = "capture_gap",
 			 .message = psprintf("The copy of group \"%s\" of queue \"%s\" may be wrong", group.name, queue->name),
-			 .detail = psprintf("Changes were not sent, because %s.", latest->cause),
+			 .detail = psprintf("It may lack changes, because %s.", latest->cause),
 			 .hint = psprintf(
 				 "Declare the capture again if it has ended, and call queen.rebuild(%s, %s). If the group keeps "
 				 "no copy, call queen.dismiss_problem(%s, 'capture_gap').",

@@ -5,6 +5,7 @@
  */
 #include "monitor/loss_problems.h"
 
+#include "capture/capture.h"
 #include "server/rights/rights.h"
 #include "upkeep/losses.h"
 #include "workqueue/flows/unread_signals.h"
@@ -25,7 +26,7 @@ examine_losses(const QueueRow *queue, LocalArray<Problem> *problems)
 	for (const GroupRow &group : std::span(groups, (Size) count))
 		if (const Loss loss = loss_of(&group); loss.messages > 0)
 			problems->append(
-				{.severity = Severity::warning,
+				{.severity = partitions_captured_into(queue) > 0 ? Severity::critical : Severity::warning,
 				 .code = "unread_deleted",
 				 .message = psprintf("Group \"%s\" of queue \"%s\" has lost %s", group.name, queue->name,
 									 counted(loss.messages, "message")),

@@ -97,6 +97,7 @@ $detacher->query_until(qr/sent/, "\\echo sent\nALTER TABLE p DETACH PARTITION p3
 wait_for_sql($node, q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'virtualxid' AND query ~ 'DETACH'}, 'the detach to wait');
 $detacher->quit;
 $reader->quit;
+like(problem('p'), qr/half detached/, 'an interrupted DETACH is a problem');
 sql('ALTER TABLE p DETACH PARTITION p3 FINALIZE');
 is(events('p'), 'c:31 d:31', 'DETACH ... FINALIZE');
 

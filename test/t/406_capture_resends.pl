@@ -95,8 +95,7 @@ for (
 
 # ---- the pace ----
 
-captured('big', 'v int', 'SELECT 0, 0');
-sql(q{SELECT queen.drop_capture('big', 'big'); INSERT INTO big SELECT generate_series(1, 69999), 0; SELECT queen.declare_capture('big', 'big');
+sql(q{CREATE TABLE big (id int PRIMARY KEY, v int); INSERT INTO big SELECT generate_series(1, 70000), 0; SELECT queen.declare_capture('big', 'big'), queen.subscribe('big', 'test');
 	SELECT queen.subscribe('big', 'slow', 'latest'); ALTER TABLE big ALTER v TYPE int USING v + 1});
 my $drain = q{SELECT count(*) FROM queen.pop('big', 'GROUP', 10000, max_partitions => 64, auto_ack => true)};
 wait_until(sub { sql($drain =~ s/GROUP/test/r); stored('big', 'test') == 0 && problems('big', 'detail') =~ /waits for group "slow"/ }, 'the slow group to be named');
@@ -162,9 +161,14 @@ for (
 	["SELECT format('ALTER TABLE @ DISABLE TRIGGER %I', $trigger) \\gexec\nDELETE FROM @ WHERE id = 1; ALTER TABLE @ ENABLE TRIGGER ALL", 'gap', ''],
 	["SELECT format('DROP TRIGGER %I ON \@', $trigger) \\gexec\nDELETE FROM @ WHERE id = 1", 'gap', ''],
 	[q{DROP TRIGGER zz_queen_capture ON @; TRUNCATE @; INSERT INTO @ VALUES (2); SELECT queen.declare_capture('@', 'another')}, 'gap', ''],
+	['CREATE OR REPLACE TRIGGER zz_queen_capture BEFORE UPDATE ON @ FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger(); TRUNCATE @; INSERT INTO @ VALUES (2)', 'broken', ''],
 	['DROP TABLE @; CREATE TABLE @ (id int PRIMARY KEY, v int); INSERT INTO @ VALUES (2)', 'gap', ''],
 	[$swap, 'broken', q{SELECT queen.drop_capture('@_old', '@')}],
-	['CREATE SCHEMA @_s; ALTER TABLE @ SET SCHEMA @_s; CREATE TABLE @ (id int PRIMARY KEY, v int); INSERT INTO @ VALUES (2)', 'broken', ''])
+	["$swap; SELECT queen.declare_capture('\@', '\@')", 'broken', 'DROP TABLE @_old'],
+	["SELECT queen.drop_capture('\@', '\@'); $swap; SELECT queen.declare_capture('\@', '\@')", 'gap', ''],
+	[q{DELETE FROM @ WHERE id = 1; SELECT queen.purge_queue('@')}, 'gap', ''],
+	[q{SELECT queen.declare_capture('@', '@', '{"operations": "insert"}'); DELETE FROM @ WHERE id = 1; SELECT queen.declare_capture('@', '@')}, 'gap', ''],
+	['CREATE SCHEMA @_s; ALTER TABLE @ SET SCHEMA @_s; CREATE TABLE @ (id int PRIMARY KEY, v int); INSERT INTO @ VALUES (2)', 'broken', q{SELECT queen.drop_capture('@_s.@', '@')}])
 {
 	my $table = 'g' . ++$number;
 	my ($script, $problem, $repair) = map { s/@/$table/gr } @$_;
@@ -177,7 +181,7 @@ for (
 	sql("SELECT queen.rebuild('$table', 'test')");
 	settle($table);
 	is(problems($table), '', 'and ends with a rebuild');
-	is_complete($table, 'which removes the deleted row') if $repair || $problem eq 'gap';
+	is_complete($table, 'which removes the deleted row');
 }
 
 captured('on_', 'v int', 'VALUES (1), (2)');
@@ -186,9 +190,22 @@ is(events('on_') . problems('on_'), 'd:1 d:2', 'DISABLE TRIGGER ALL and USER lea
 sql('ALTER TABLE on_ RENAME TO moved; CREATE VIEW on_ AS TABLE moved');
 is(problems('on_'), '', 'a rename is no swap');
 
-captured('rekeyed', 'v int NOT NULL, w int NOT NULL', 'VALUES (1, 1, 1)', '"partition_by": "w"');
+captured('rekeyed', 'v int NOT NULL, w int NOT NULL', 'VALUES (1, 1, 1)');
 sql('ALTER TABLE rekeyed DROP CONSTRAINT rekeyed_pkey, ADD PRIMARY KEY (v)');
-is(problems('rekeyed'), 'capture_gap:critical:test', 'a key that deletions no longer name');
+is(problems('rekeyed'), 'capture_gap:critical:test', 'another key');
+
+sql(q{CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE ROLE landlord; CREATE SCHEMA land AUTHORIZATION landlord;
+	CREATE TABLE land.one PARTITION OF parts FOR VALUES IN (1); CREATE TABLE two PARTITION OF parts FOR VALUES IN (2); CREATE TABLE three_ PARTITION OF parts FOR VALUES IN (3);
+	SELECT queen.declare_capture('parts', 'parts'), queen.subscribe('parts', 'test'); DROP TABLE two; ALTER TABLE parts DETACH PARTITION three_});
+is(problems('parts'), '', 'partitions that send their deletions leave no gap');
+sql('DROP OWNED BY landlord CASCADE');
+is(problems('parts'), 'capture_gap:critical:test', 'one that a cascade takes does');
+
+captured('buried', 'v int', 'VALUES (1)');
+sql(q{SELECT queen.configure('buried', '{"max_deliveries": 1}'), queen.rebuild('buried', 'test')});
+wait_until(sub { sql(q{SELECT count(queen.nack(lease)) FROM queen.pop('buried', 'test')}); sql(q{SELECT count(*) FROM queen.search_dead('buried')}) }, 'a dead letter');
+settle('buried');
+is(problems('buried'), 'capture_gap:critical:test', 'and so does a rebuild whose emptying has died');
 
 # ---- a rebuild ----
 

@@ -44,7 +44,7 @@ is(error_of('ALTER TABLE t ALTER n TYPE bigint'), '', 'a new type may keep the r
 declare('t', q{"where": "state = 'live' AND n > 0"});
 sql(q{ALTER TABLE t RENAME n TO m; ALTER TYPE state RENAME VALUE 'live' TO 'open'; ALTER TYPE state RENAME TO phase; CREATE SCHEMA s; ALTER TYPE phase SET SCHEMA s;
 	ALTER SCHEMA s RENAME TO types});
-is(option('t', 'where'), q{((state = 'open'::types.phase) AND (m > 0))}, 'a condition follows renames');
+is(option('t', 'where'), q{((state = 'open') AND (m > 0))}, 'a condition follows renames');
 is(sql(q{SELECT queen.declare_capture(source, queue, options) FROM queen.list_captures()}), 'f', 'and can be declared as it is listed');
 
 sql(q{CREATE FUNCTION own(int) RETURNS bool IMMUTABLE RETURN true; CREATE DOMAIN positive AS int CHECK (own(VALUE))});
@@ -59,8 +59,16 @@ fails(qq{SELECT queen.declare_capture('t', 'q', jsonb_build_object('where', \$\$
 	['current_user = current_user', '0A000', 'more than the row'],
 	['own(1)', '0A000', 'calls own'],
 	['m::positive > 0', '0A000', 'domain'],
-	['xmin = xmin', '0A000', 'only stored columns'],
-	['10 / (m - 1) > 0', '22012', 'while capturing row \(id\)=\(1\)']);
+	['xmin = xmin', '0A000', 'only stored columns']);
+
+declare('t', q{"where": "state IN ('open', 'draft') AND state <> 'draft'"});
+is(error_of(q{CREATE TYPE newer AS ENUM ('draft', 'open'); ALTER TABLE t ALTER state TYPE newer USING state::text::newer; DROP TYPE types.phase}), '',
+	'an enum in a condition can be replaced');
+
+sql('CREATE TABLE cast_ (id int PRIMARY KEY, v text)');
+declare('cast_', '"partitions": 1, "where": "v::int > 0"');
+sql(q{INSERT INTO cast_ VALUES (1, 'x'); UPDATE cast_ SET v = 1; UPDATE cast_ SET v = 'y'; DELETE FROM cast_});
+is(events('cast_'), 'c:1 d:1', 'a row at which the condition fails does not meet it');
 
 sql(q{CREATE COLLATION plain FROM "C"; CREATE TABLE listed (id int PRIMARY KEY, s varchar(9), x text); CREATE ROLE guest LOGIN; GRANT INSERT ON listed TO guest});
 my $condition = q{"where": "s IN ('a', 'b') AND x = ANY ('{a}') AND x < 'b' COLLATE plain"};
@@ -143,7 +151,7 @@ for (['big', q{string_agg(md5(n::text), '')}], ['doc', 'jsonb_agg(md5(n::text))'
 	my ($column, $value) = @$_;
 	my $peak = q{SELECT substring(pg_read_file('/proc/self/status') FROM 'VmHWM:\s*(\d+)')::int};
 
-	sql("TRUNCATE odd; SELECT queen.drop_capture('odd', 'odd'); INSERT INTO odd (id, $column) SELECT 1, $value FROM generate_series(1, 1000000) n");
+	sql("TRUNCATE odd; SELECT queen.drop_capture('odd', 'odd'); INSERT INTO odd (id, $column) SELECT 1, $value FROM generate_series(1, 1100000) n");
 	declare('odd', '');
 
 	my $session = background($node);

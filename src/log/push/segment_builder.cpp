@@ -124,7 +124,10 @@ segment_blob(std::span<const core::Frame> frames, int level)
 	core::Status status;
 	std::size_t size = 0;
 
-	memory.raw = {(uint8 *) MemoryContextAllocHuge(CurrentMemoryContext, raw_size), raw_size};
+	/* the builder's context would keep a large block after it is freed, beside the copies that the row needs */
+	memory.raw = {(uint8 *) MemoryContextAllocHuge(
+					  raw_size > 2 * core::segment_target_raw ? TopTransactionContext : CurrentMemoryContext, raw_size),
+				  raw_size};
 	if (level != 0)
 		memory.compressor = use_compressor();
 	status = core::segment_encode(frames, level, memory, {(uint8 *) VARDATA(blob), bound}, size);
@@ -132,7 +135,6 @@ segment_blob(std::span<const core::Frame> frames, int level)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not encode a segment: %s", core::status_name(status))));
 	Assert(size <= bound);
-	/* the row and its TOAST chunks are further copies */
 	pfree(memory.raw.data());
 	SET_VARSIZE(blob, VARHDRSZ + size);
 	return PointerGetDatum(blob);
