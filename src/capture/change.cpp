@@ -124,7 +124,7 @@ sum_of_keys(Capture capture)
 void
 follow_change(const Change &change)
 {
-	const core::Micros wait_until = monotonic_now() + max_wait_for_groups;
+	const int64 wait_until = monotonic_now() + max_wait_for_groups;
 
 	for (const CaptureShape &shape : change.shapes)
 	{

@@ -156,7 +156,7 @@ send_batch(RowWalk *walk, const Capture &capture, const char *group, Relation ta
 				rows++;
 			}
 
-			const core::Micros now = monotonic_now();
+			const int64 now = monotonic_now();
 
 			deadline = Min(deadline, now + max_batch_time);
 			is_cut = rows == max_batch_rows || sender.bytes >= max_batch_bytes || now >= deadline;

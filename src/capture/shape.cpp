@@ -201,7 +201,7 @@ shape_follow_names(const CaptureShape &before, Capture *capture)
 }
 
 void
-shape_follow_values(const CaptureShape &before, const Capture &capture, const Names &computed, core::Micros wait_until)
+shape_follow_values(const CaptureShape &before, const Capture &capture, const Names &computed, int64 wait_until)
 {
 	const CaptureShape after = shape_of(capture);
 	bool has_new_values = !is_same_text(before.capture.where, capture.where) && before.condition == nullptr;

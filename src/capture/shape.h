@@ -47,8 +47,7 @@ void shape_follow_names(const CaptureShape &before, Capture *capture);
 
 /* Have the rows sent again, note a gap, or refuse the statement. It has computed some columns anew.
  * If a type has changed, this gives the groups until a monotonic time to complete the older events. */
-void shape_follow_values(const CaptureShape &before, const Capture &capture, const Names &computed,
-						 core::Micros wait_until);
+void shape_follow_values(const CaptureShape &before, const Capture &capture, const Names &computed, int64 wait_until);
 
 inline constexpr CaptureObstacle key_changes = {
 	ERRCODE_FEATURE_NOT_SUPPORTED, "the statement changes the values of its key, or which rows meet its condition",
