@@ -11,7 +11,7 @@ cd "$(dirname "$0")"
 
 lives="worker_costs working_jobs single_jobs backlog celery results libraries payloads events retention held_snapshot handlers flows steps"
 all="lives hotlist wake idle idle_partitions databases space history timers workqueue finished dead jobs job_types stored_history failing_type keys limits rights browse
-	retries capture listing send export memory state pages worker idle_workers release founding cluster idle_proxy cluster_faults"
+	retries capture projection listing send export memory state pages worker idle_workers release founding cluster idle_proxy cluster_faults"
 if [ -n "${PGMQ:-}" ]; then all+=" speed peers"; else all+=" push"; fi
 
 declare -A aliases=([lives]=$lives [node_peers]="single_jobs backlog" [enqueue]=payloads [activity]=pages)
@@ -66,6 +66,7 @@ for bench in $chosen; do
 		browse) printf '## Looking at a log\n\n' ;;
 		retries) printf '## Retries after an outage, on stock settings\n\n' ;;
 		capture) printf '## Capturing a table, on stock settings\n\n' ;;
+		projection) printf '## A projection against a trigger, on stock settings\n\n' ;;
 		listing) printf '## The memory of commands that list large jobs\n\n' ;;
 		worker) printf '## Programs and URLs as workers\n\n' ;;
 		idle_workers) printf '## An idle worker on 100 queues\n\n' ;;

@@ -5,10 +5,16 @@
  */
 #include "handlers/batch.h"
 
+#include <algorithm>
+#include <utility>
+
+#include "log/pop/ack.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
 #include "log/pop/lease_reports.h"
 #include "log/pop/leases.h"
+#include "queue/event_counts.h"
+#include "server/processes/handler_slots.h"
 #include "workqueue/end/verdicts.h"
 #include "workqueue/take/take.h"
 
@@ -43,7 +49,9 @@ bool
 take_partitions(WorkerDeliveries *deliveries, const HandlerRow *row, int32 max_messages)
 {
 	const Consumer consumer = {name_from_cstring(row->queue), name_from_cstring(row->group)};
-	const ServeLimits limits = {max_messages, Min(max_messages, max_pop_partitions)};
+	/* a call that is unexpectedly long must not hold partitions that another process could serve */
+	const bool takes_one = deliveries->is_shared && (row->workers > 1 || my_handler_slot == nullptr);
+	const ServeLimits limits = {max_messages, takes_one ? 1 : Min(max_messages, max_pop_partitions)};
 	core::hotlist::Micros until;
 	ConsumerState state;
 	MessageSink rows;
@@ -93,10 +101,11 @@ add_item(Batch *batch, TupleTableSlot *slot)
 /* Call visit(lease, items) for the items of each lease. The calls share the open table. */
 template <typename Visit>
 void
-each_lease(BatchItems items, Visit visit)
+each_lease(const Batch *batch, BatchItems items, Visit visit)
 {
 	HeldLease lease;
 
+	lease.known_group = batch->group;
 	for (Size first = 0, i = 0; i < items.size(); i++)
 		if (items[i].ends_lease || i + 1 == items.size())
 		{
@@ -104,6 +113,20 @@ each_lease(BatchItems items, Visit visit)
 			first = i + 1;
 		}
 	lease_close(&lease);
+}
+
+/* That of seeks, which would otherwise deadlock with a report on several leases. */
+BatchItems
+in_locking_order(BatchItems items)
+{
+	LocalArray<BatchItem> sorted = {};
+
+	for (const BatchItem &item : items)
+		sorted.append(item);
+	std::ranges::sort(sorted, {}, [](const BatchItem &item) {
+		return std::pair(lease_unpack(&item.lease).partition_id, item.offset);
+	});
+	return {sorted.items, items.size()};
 }
 
 void
@@ -123,7 +146,7 @@ batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue, int32 max
 {
 	ReturnSetInfo *result = makeNode(ReturnSetInfo);
 	FunctionCallInfo call = (FunctionCallInfo) palloc0(SizeForFunctionCallInfo(0));
-	WorkerDeliveries deliveries = {.lessee = &batch->lessee, .rows = call};
+	WorkerDeliveries deliveries = {.lessee = &batch->lessee, .rows = call, .is_shared = batch->is_shared};
 
 	result->econtext = CreateStandaloneExprContext();
 	result->expectedDesc = lookup_rowtype_tupdesc_copy(
@@ -144,13 +167,23 @@ batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue, int32 max
 	tuplestore_end(result->setResult);
 }
 
+void
+batch_count_delivery(const Batch *batch, const HandlerTarget *target, BatchItems items)
+{
+	if (!batch->is_shared)
+		return;
+	event_note_group(own_install_id(), target->queue.queue_id, target->group.group_id, Event::delivered, 1);
+	if (items[0].attempt > 1)
+		event_note_group(own_install_id(), target->queue.queue_id, target->group.group_id, Event::redelivered, 1);
+}
+
 BatchItems
 batch_lock(const Batch *batch, BatchItems items)
 {
 	LocalArray<BatchItem> held = {};
 
 	if (batch->is_of_log)
-		each_lease(items, [&](HeldLease *lease, BatchItems of_lease) {
+		each_lease(batch, items, [&](HeldLease *lease, BatchItems of_lease) {
 			if (lease_try(lease, &of_lease[0].lease, DT_NOEND) == LeaseState::held)
 				for (const BatchItem &item : of_lease)
 					if (item.offset > lease->cursor.committed)
@@ -175,34 +208,22 @@ batch_lock(const Batch *batch, BatchItems items)
 }
 
 bool
-batch_is_overtaken(BatchItems items)
-{
-	const BatchItem &last = items.back();
-	HeldLease held = {};
-
-	if (last.ends_lease)
-		return false;
-	(void) lease_try(&held, &last.lease, DT_NOBEGIN);
-	lease_close(&held);
-	return held.cursor.committed > last.offset;
-}
-
-void
 batch_complete(const Batch *batch, BatchItems items, Datum result)
 {
-	if (!batch->is_of_log)
-		return end_jobs(batch, items, DeliveryEnd::complete, result);
-	each_lease(items, [&](HeldLease *lease, BatchItems of_lease) {
-		const BatchItem &last = of_lease.back();
-		LeaseReport report = {&last.lease, DeliveryEnd::complete, -1, nullptr, delay_of_queue, DeliveryPhase::running};
+	bool is_overtaken = false;
 
-		if (!last.ends_lease)
-		{
-			report.end = DeliveryEnd::extend;
-			report.offset = last.offset + 1;
-		}
-		(void) lease_report(lease, &report, &batch->lessee);
-	});
+	if (!batch->is_of_log)
+		end_jobs(batch, items, DeliveryEnd::complete, result);
+	else
+		each_lease(batch, items, [&](HeldLease *lease, BatchItems of_lease) {
+			const BatchItem &last = of_lease.back();
+			const bool is_held = lease_try(lease, &last.lease, DT_NOBEGIN) == LeaseState::held;
+
+			is_overtaken |= !last.ends_lease && lease->cursor.committed > last.offset;
+			if (is_held)
+				(void) lease_acknowledge(lease, last.ends_lease ? lease->cursor.batch_end : last.offset, true);
+		});
+	return !is_overtaken;
 }
 
 void
@@ -211,8 +232,8 @@ batch_report(const Batch *batch, BatchItems items, DeliveryEnd end, const char *
 	text *detail = error != nullptr ? cstring_to_text(error) : nullptr;
 
 	if (!batch->is_of_log)
-		return end_jobs(batch, items, end, PointerGetDatum(detail), delay);
-	each_lease(items, [&](HeldLease *lease, BatchItems of_lease) {
+		return end_jobs(batch, batch_lock(batch, items), end, PointerGetDatum(detail), delay);
+	each_lease(batch, batch_lock(batch, in_locking_order(items)), [&](HeldLease *lease, BatchItems of_lease) {
 		const LeaseReport report = {&of_lease[0].lease, end, of_lease[0].offset, detail, delay, DeliveryPhase::running};
 
 		(void) lease_report(lease, &report, &batch->lessee);

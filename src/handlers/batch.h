@@ -32,19 +32,26 @@ struct Batch
 	LocalArray<BatchItem> items; /* those of a lease follow each other */
 	bool has_more;				 /* even if there are no items */
 	bool has_last_attempt;
+	bool is_shared;		   /* by calls of one event each; set before the take */
+	const GroupRow *group; /* if it is known to be current; saves a search for each lease */
 };
 
 /* The items are allocated in the current memory context, and outlast the transaction. */
 void batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue, int32 max_messages);
 
+/* An event of a shared take counts as delivered only with its call, since many are given back unseen. */
+void batch_count_delivery(const Batch *batch, const HandlerTarget *target, BatchItems items);
+
 /* Lock the items' rows, waiting if necessary, and return those that are still held. Ends jobs that were cancelled. */
 BatchItems batch_lock(const Batch *batch, BatchItems items);
 
-/* After an error, a call gets only a part of a lease. Has its own queen.ack() completed more than that? */
-bool batch_is_overtaken(BatchItems items);
+/*
+ * Complete locked items, unless the handler has given a verdict of its own. A call may get only a part of a lease; this
+ * returns false if its own queen.ack() has completed more than that.
+ */
+bool batch_complete(const Batch *batch, BatchItems items, Datum result);
 
-/* These two act on locked items, and skip those on which the handler has given a verdict of its own. */
-void batch_complete(const Batch *batch, BatchItems items, Datum result);
+/* Lock the items, and report on those that are still held. */
 void batch_report(const Batch *batch, BatchItems items, DeliveryEnd end, const char *error, int64 delay);
 
 } // namespace queen

@@ -152,8 +152,10 @@ handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems item
 	const int level = NewGUCNestLevel();
 
 	Assert(GetAuthenticatedUserId() == target->role && (target->signature->is_array || items.size() == 1));
-	(void) set_config_option("search_path", row->search_path, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
-							 false);
+	/* each change makes the server resolve the path again */
+	if (strcmp(namespace_search_path, row->search_path) != 0)
+		(void) set_config_option("search_path", row->search_path, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
+								 false);
 	/* an earlier call may have chosen the seed */
 	(void) DirectFunctionCall1(setseed, Float8GetDatum(pg_prng_double(&pg_global_prng_state)));
 

@@ -21,6 +21,8 @@
 #include "server/rights/guards.h"
 #include "server/settings.h"
 #include "server/transactions/timed_wait.h"
+#include "wakeup/board.h"
+#include "wakeup/gates.h"
 #include "workqueue/take/take.h"
 
 namespace queen
@@ -41,6 +43,10 @@ constexpr int64 short_call = USECS_PER_SEC / 100;
 /* After so many, the process attends to its statistics and the postmaster. */
 constexpr int max_chained_rounds = 50;
 
+/* A take that calls of single events share is sized to last half of this time. What is left after all of it is given back. */
+constexpr int64 shared_take_time = USECS_PER_SEC / 20;
+constexpr int64 max_shared_take = 100;
+
 struct Round
 {
 	HandlerRun *run;
@@ -51,7 +57,7 @@ struct Round
 	Batch batch;
 	int64 timeout;
 	core::Micros leased_at;
-	bool has_limits;
+	uint64 changes; /* the sum of counters, as may_call_again saw them last */
 	bool has_failed;
 	bool is_broken_off;
 	Blame blame;	 /* for that, if not the message's */
@@ -135,31 +141,69 @@ is_still_current(HandlerRun *run)
 	return true;
 }
 
+/* Set the round's target. Returns false if the handler may not run. */
+bool
+resolve(Round *round)
+{
+	HandlerRun *run = round->run;
+	const core::Micros now = monotonic_now();
+	const bool checks_tenant = now - run->tenant_checked_at >= USECS_PER_SEC / 10;
+
+	if (!is_still_current(run) || handler_resolve(&run->row, &round->target, checks_tenant).message != nullptr ||
+		round->target.role != GetUserId())
+		return false;
+	if (checks_tenant)
+		run->tenant_checked_at = now;
+	return true;
+}
+
+bool
+has_limits(const Round *round)
+{
+	const ledger::Limits limits = limits_of(&round->target.queue);
+
+	return limits.count_rates() || limits.count_permits();
+}
+
+/*
+ * May calls of single events share a take? Limits count takes, not calls. A crash uses an attempt of each event in the take,
+ * and must leave the others a call and a retry.
+ */
+bool
+may_share(const Round *round)
+{
+	if (!round->run->commits || !round->run->row.is_of_log() || round->target.signature->is_array || has_limits(round))
+		return false;
+
+	QueueRow queue = round->target.queue;
+
+	queue_options_add_defaults(&queue, round->target.group.library_defaults);
+	return queue.options.max_deliveries > 2;
+}
+
 /* Returns false if the handler may not run. */
 bool
 take(Round *round)
 {
 	HandlerRun *run = round->run;
 	const HandlerRow *row = &run->row;
-	const bool checks_tenant = monotonic_now() - run->tenant_checked_at >= USECS_PER_SEC / 10;
 
-	if (!is_still_current(run) || handler_resolve(row, &round->target, checks_tenant).message != nullptr ||
-		round->target.role != GetUserId() || (my_handler_slot != nullptr && !loading_hold_off()))
+	if (!resolve(round) || (my_handler_slot != nullptr && !loading_hold_off()))
 		return false;
 	round->leased_at = monotonic_now();
-	if (checks_tenant)
-		run->tenant_checked_at = round->leased_at;
 	if (!round->target.has_queue || round->target.is_paused)
 		return true;
 	round->timeout = timeout_of(run, &round->target.queue);
-
-	const ledger::Limits limits = limits_of(&round->target.queue);
-
-	round->has_limits = limits.count_rates() || limits.count_permits();
 	round->batch = {row->is_of_log(),
 					{.key = my_handler_slot != nullptr ? my_handler_slot->key : 0,
 					 .lease_time = round->timeout + 2 * lease_margin}};
-	batch_take(&round->batch, row, &round->target.queue, run->single_rounds > 0 ? 1 : row->max_messages);
+
+	const int64 size = run->single_rounds > 0					? 1
+					   : run->take_size > 1 && may_share(round) ? run->take_size
+																: row->max_messages;
+
+	round->batch.is_shared = size > row->max_messages;
+	batch_take(&round->batch, row, &round->target.queue, (int32) size);
 	run->single_rounds -= run->single_rounds > 0;
 	return true;
 }
@@ -203,7 +247,7 @@ drop_next(Round *round, const ErrorData *error)
 void
 report(Round *round, BatchItems items, DeliveryEnd end, const char *error = nullptr, int64 delay = delay_of_queue)
 {
-	with_tables([&] { batch_report(&round->batch, batch_lock(&round->batch, items), end, error, delay); });
+	with_tables([&] { batch_report(&round->batch, items, end, error, delay); });
 	if (round->run->commits)
 		round->run->flush.commit();
 }
@@ -228,26 +272,27 @@ attempt(Round *round, BatchItems items)
 			items = batch_lock(&round->batch, items);
 			if (items.empty())
 				return;
+			batch_count_delivery(&round->batch, &round->target, items);
 
 			const Datum result = handler_call(&run->row, &round->target, items, run->commits, &round->watch);
 
 			/* the function has caught the cancel */
 			if (watchdog_interruption() != Interruption::none)
 				ereport(ERROR, (errcode(ERRCODE_QUERY_CANCELED), errmsg("the handler was cancelled")));
-			if (batch_is_overtaken(items))
+			if (!batch_complete(&round->batch, items, result))
 			{
-				run->single_rounds = round->batch.items.count;
+				/* a function of single events would do so in each shared take */
+				run->single_rounds = round->batch.is_shared ? PG_INT64_MAX : round->batch.items.count;
 				round->is_broken_off = true;
 				ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 								errmsg("the handler has acknowledged messages that it was not given")));
 			}
-			batch_complete(&round->batch, items, result);
 		});
 	});
 
 	/* a delivery that is rolled back would still count towards a rate, and a later job could get its permit */
 	if (error == nullptr && round->next != nullptr && monotonic_now() - began_at < short_call &&
-		order() == HandlerOrder::none && !ConfigReloadPending && !round->has_limits)
+		order() == HandlerOrder::none && !ConfigReloadPending && !has_limits(round))
 		take_ahead(round);
 	if (error == nullptr && run->commits)
 		error = try_to_commit(round);
@@ -370,6 +415,9 @@ handle(Round *round, BatchItems items)
 			with_tables([&] { handler_drop_new_objects(round->run->client_objects); });
 	} while (error != nullptr && ((drop_next(round, error) && interruption == Interruption::none) ||
 								  interruption == Interruption::cancelled_job));
+	/* the error has undone the call's count */
+	if (error != nullptr)
+		batch_count_delivery(&round->batch, &round->target, items);
 	if (error != nullptr && interruption == Interruption::timeout)
 		explain_timeout(round, error);
 	round->is_broken_off = error != nullptr && must_break_off(round, error, interruption);
@@ -411,6 +459,51 @@ handle(Round *round, BatchItems items)
 	}
 }
 
+/* Whatever would stop or shrink a new take also ends a shared one. Any such change invalidates a cache, or is news of the queue. */
+bool
+may_call_again(Round *round)
+{
+	const uint64 key = gate_key(News::queue_event, own_install_id(), round->target.queue.queue_id);
+	const uint64 changes = board != nullptr ? SharedInvalidMessageCounter + board_epoch() + board_count(key) : 0;
+	bool may = order() == HandlerOrder::none;
+
+	if (may && (std::exchange(round->changes, changes) != changes || changes == 0))
+		with_tables(
+			[&] { may = resolve(round) && round->target.has_queue && !round->target.is_paused && may_share(round); });
+	round->batch.group = may ? &round->target.group : nullptr;
+	return may;
+}
+
+/* Give each event a call of its own, and let the next take's size follow their speed. */
+void
+handle_singly(Round *round, BatchItems items)
+{
+	HandlerRun *run = round->run;
+	const core::Micros began_at = monotonic_now();
+	int64 calls = 0;
+
+	for (; !items.empty() && !round->is_broken_off; calls++)
+	{
+		const int64 handled_before = run->handled;
+		Size used = 1;
+
+		if (calls > 0 && (monotonic_now() - began_at > shared_take_time || !may_call_again(round)))
+		{
+			report(round, items, DeliveryEnd::requeue);
+			break;
+		}
+		handle(round, items.first(1));
+		/* no event may overtake one that has not been completed */
+		while (run->handled == handled_before && !items[used - 1].ends_lease)
+			used++;
+		if (used > 1)
+			report(round, items.subspan(1, used - 1), DeliveryEnd::requeue);
+		items = items.subspan(used);
+	}
+	run->take_size =
+		std::min({2 * calls, calls * shared_take_time / 2 / (monotonic_now() - began_at + 1), max_shared_take});
+}
+
 /* Returns false if the handler may not run. */
 bool
 play(Round *round)
@@ -437,6 +530,8 @@ play(Round *round)
 	/* the previous call's commit can take long, and the checks of the take came before it */
 	if (round->is_taken && !items.empty() && monotonic_now() - round->leased_at > short_call && !may_go_on(round))
 		report(round, items, DeliveryEnd::requeue);
+	else if (run->row.is_of_log() && (round->batch.is_shared || items.size() <= 1))
+		handle_singly(round, items);
 	else if (!items.empty())
 		handle(round, items);
 	if (my_handler_slot != nullptr)

@@ -23,6 +23,7 @@ struct HandlerRun
 	core::Micros succeeded_at; /* its last call that did */
 	int64 role_timeout;		   /* the least of its role's limits on statements and transactions; 0: none */
 	int64 single_rounds;	   /* the next so many take one message each */
+	int64 take_size;		   /* for a function of single events, by the speed of its last calls; 0: one */
 	int64 handled;			   /* messages for which a call has returned without rejecting them */
 	int64 failed;
 };

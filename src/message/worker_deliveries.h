@@ -107,6 +107,7 @@ struct WorkerDeliveries
 	uint64 updated_at;	   /* 0 until a delivery needs it */
 	FunctionCallInfo rows; /* without out, jobs go there, as from queen.dequeue */
 	Size row_bytes;		   /* the content of those, or of the rows of a log */
+	bool is_shared;		   /* by a handler's calls, which count their deliveries themselves */
 	int64 pace;			   /* the least time between two takes at a trickle */
 	int64 heartbeat;	   /* the shortest interval that one of them needs */
 	bool has_urgent;	   /* something waits for the outcome of one */

@@ -135,7 +135,7 @@ extend(FunctionCallInfo fcinfo, HeldLease *held)
 } // namespace
 
 int64
-lease_acknowledge(HeldLease *held, int64 up_to)
+lease_acknowledge(HeldLease *held, int64 up_to, bool goes_on)
 {
 	Cursor *cursor = &held->cursor;
 	int64 count = 0;
@@ -147,7 +147,9 @@ lease_acknowledge(HeldLease *held, int64 up_to)
 						errhint("Pass the msg_offset of a message that the lease came with.")));
 	if (up_to > cursor->committed)
 	{
-		const int64 left = up_to < cursor->batch_end ? count_left(held, up_to) : 0;
+		const bool has_no_gap = goes_on && cursor->batch_count == cursor->batch_end - cursor->committed;
+		const int64 left =
+			has_no_gap || up_to == cursor->batch_end ? cursor->batch_end - up_to : count_left(held, up_to);
 		const bool was_retry = cursor->attempts > 1;
 
 		/* what was deleted counts as completed with the first ack, so that it is counted once */
@@ -160,6 +162,8 @@ lease_acknowledge(HeldLease *held, int64 up_to)
 			lease_end_window(held);
 		Assert(cursor->leased ? cursor->committed < cursor->batch_end : cursor->committed == cursor->batch_end);
 		lease_store(held);
+		if (cursor->leased)
+			lease_note_place(held->number, &held->cursors);
 		lease_tell(held, left == 0 ? LeaseNews::acknowledged : LeaseNews::changed);
 		event_note_group(own_install_id(), held->group.queue_id, held->group.group_id, Event::completed,
 						 (uint64) count);

@@ -22,8 +22,8 @@ Acknowledged ack_leases(FunctionCallInfo fcinfo, int argno, const char *what);
 
 /* Each of the following writes a lease that is held. For a second write, the lease must be found again. */
 
-/* Complete the messages up to an offset; returns how many. */
-int64 lease_acknowledge(HeldLease *held, int64 up_to);
+/* Complete the messages up to an offset; returns how many. goes_on: the caller will also complete those that were deleted since. */
+int64 lease_acknowledge(HeldLease *held, int64 up_to, bool goes_on = false);
 
 /* Returns false if the lease has expired and lost its permit under max_in_flight. queue is zero if it was dropped. */
 bool lease_move_end(HeldLease *held, const QueueRow *queue, TimestampTz until);

@@ -571,9 +571,12 @@ take_claim(Claim *claim, int64 budget)
 	candidate->verdict = Verdict::took;
 	note_delivery(claim, last);
 	consumer_note(request->queue->queue_id, request->group->group_id, candidate->messages);
-	note_event(claim, Event::delivered, candidate->messages);
-	if (claim->deliveries > 0)
-		note_event(claim, Event::redelivered, candidate->messages);
+	if (sink->handler == nullptr || !sink->handler->is_shared)
+	{
+		note_event(claim, Event::delivered, candidate->messages);
+		if (claim->deliveries > 0)
+			note_event(claim, Event::redelivered, candidate->messages);
+	}
 	if (request->auto_ack)
 		note_event(claim, Event::completed, candidate->messages);
 	if (worker != nullptr)

@@ -131,7 +131,7 @@ start_over(HeldLease *held)
 	{
 		era_open(&held->cursors, &cursor_table);
 		held->placed = table_slot_create(held->cursors.state, nullptr);
-		held->group.group_id = -1;
+		held->group = held->known_group != nullptr ? *held->known_group : GroupRow{.group_id = -1};
 		held->is_open = true;
 	}
 	held->snapshot = register_latest_snapshot();

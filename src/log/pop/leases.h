@@ -31,6 +31,7 @@ void lease_note_place(uint64 number, const EraHandle *cursors);
 struct HeldLease
 {
 	bool is_open = false;
+	const GroupRow *known_group = nullptr; /* the caller has just read it */
 	EraHandle cursors;
 	TupleTableSlot *placed; /* for a row that is fetched by its place */
 	TupleTableSlot *row;	/* the cursor as it was found */
