@@ -32,6 +32,8 @@ execute "$orders"
 awk '/^```/ { if (block ~ /declare_handler/) { printf "%s", block; exit } is_sql = $0 == "```sql"; block = ""; next } is_sql { block = block $0 "\n" }' \
 	"$top/docs/guide/projection.md" | psql -qX -v ON_ERROR_STOP=1 >/dev/null
 
+has_caught_up="SELECT (SELECT problem IS NULL FROM queen.list_captures()) AND sum(lag) = 0 FROM queen.list_groups('orders')"
+
 # A session that ends during the look would not be counted.
 settled_ns() { sleep 0.2 && server_ns; }
 
@@ -40,7 +42,7 @@ change() {
 	local before after deadline=$((SECONDS + 600))
 	before=$(settled_ns)
 	execute "$1"
-	until [ "$PGDATABASE" = trigger ] || { sleep 1 && [ "$(answer "SELECT sum(lag) FROM queen.list_groups('orders')")" = 0 ]; }; do
+	until [ "$PGDATABASE" = trigger ] || { sleep 1 && [ "$(answer "$has_caught_up")" = t ]; }; do
 		((SECONDS < deadline)) || die "the handler of $PGDATABASE has not caught up"
 	done
 	after=$(settled_ns)
