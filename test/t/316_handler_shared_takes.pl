@@ -128,29 +128,24 @@ foreach my $case ([ log_seek => q{seek_to_end('log_seek', 'default', n::text)} ]
 	is(calls($queue, 'count(*)'), 20, "between two calls: $call");
 }
 
-# The third take has the partitions 4, 3, 2 and 1, in this order. A seek locks them in the other.
+# Partitions get their events in descending order. A seek locks their cursors in the other, as this session does.
 my $seeker = background($node);
-declare('log_order', function => 'note(queen.message)', queue => '"max_deliveries": 9');
-sql("SELECT queen.push('log_order', '{\"queue\": \"log_order\"}', '$_')") foreach 1 .. 7;
-await_effects('log_order', 7);
-handler_is('log_order', q{state = 'idle'});
+my $leased = 'SELECT FROM queen.log_cursors WHERE lease IS NOT NULL ORDER BY partition_id';
+my $stop = q{SELECT pg_advisory_xact_lock_shared(2), queen.pause('log_order') FROM queen.list_groups('log_order') WHERE leased >= 4};
+fill('log_order', count => 9, partitions => 9);
+settled('log_order', 0);
 $seeker->query_safe('SELECT pg_advisory_lock(2)');
 close_gate();
-foreach my $partition (reverse 1 .. 7)
-{
-	my $do = { 7 => $gate, 4 => q{SELECT pg_advisory_xact_lock_shared(2), queen.pause('log_order')} }->{$partition} // 'SELECT';
-
-	sql("SELECT queen.push('log_order', jsonb_build_object('do', \$\$$do\$\$), '$partition')");
-	at_gate() if $partition == 7;
-}
+sql(qq{SELECT queen.push('log_order', '{"do": "$gate"}', 'first')});
+at_gate();
+sql("SELECT queen.push('log_order', jsonb_build_object('do', \$\$$stop\$\$), '$_')") foreach reverse 0 .. 8;
 open_gate();
 await(q{count(*) = 1 FROM pg_locks WHERE locktype = 'advisory' AND objid = 2 AND objsubid = 1 AND NOT granted});
-$seeker->query_safe(q{BEGIN; SELECT queen.seek_to_end('log_order', 'default', '1'), pg_advisory_unlock(2)});
+$seeker->query_safe("BEGIN; $leased LIMIT 1 FOR UPDATE SKIP LOCKED; SELECT pg_advisory_unlock(2)");
 await(q{count(*) = 1 FROM pg_locks WHERE locktype = 'transactionid' AND NOT granted});
-$seeker->query_safe(q{SELECT queen.seek_to_end('log_order', 'default', '3'); COMMIT});
+is(sql("SELECT count(*) FROM ($leased FOR UPDATE SKIP LOCKED) free"), 2, 'a take is given back in the order of seeks, so that they do not deadlock');
 $seeker->quit;
-settled('log_order', 1);
-ok(!$node->log_contains('deadlock'), 'a seek does not deadlock with a take that is given back');
+settled('log_order', 6);
 
 close_gate();
 fill('log_restart', at => { 10 => $gate });
