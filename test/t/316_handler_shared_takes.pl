@@ -166,7 +166,7 @@ close_gate();
 fill('log_workers', count => 120, partitions => 40, handler => '"workers": 2',
 	at => { map { $_ => "$gate FROM calls WHERE queue = 'log_workers' HAVING count(*) >= 20" } 1 .. 120 });
 at_gate();
-is(sql(q{SELECT leased <= 6 FROM queen.list_groups('log_workers')}), 't', 'with several workers, a call holds only its own partition');
+is(sql(q{SELECT leased <= 2 FROM queen.list_groups('log_workers')}), 't', 'with several workers, a call holds only its own partition');
 open_gate();
 await_effects('log_workers', 120);
 
