@@ -4,12 +4,12 @@
 #   build        compiler, server, its headers, libzstd, xxhash, libpq
 #   cli          compiler and the libraries of the program
 #   npm, browser Node and npm; those and Chromium
-#   test         build + cli + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack, pg_cron and pgaudit where Debian has them
+#   test         build + cli + Google Test, TAP, the sources of locales, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack, pg_cron and pgaudit where Debian has them
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + cli + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
 #   all          test, sanitizers, lint, network, and PL/Perl
 #   demo, bench, soak   build + Python with psycopg 2; bench also cli, PL/Proxy, PgQ, Redis and what the libraries need
-#   docs         test without Google Test, TAP and the exporter
+#   docs         test without Google Test, TAP, locales and the exporter
 #   site         MkDocs with the theme Material
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/guide/other-frameworks.md
 #   gem          Ruby, Rails, Bundler and RuboCop, for clients/ruby
@@ -37,7 +37,7 @@ usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|
 
 build=(make compiler server client headers zstd xxhash libpq)
 cli=(make compiler pkg-config libpq-pc curl ssl archive zlib bz2 lzma zstd expat1 uchardet simdjson cpp-httplib fmt csv kainjow-mustache xxhash)
-test=("${cli[@]}" gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron pgaudit)
+test=("${cli[@]}" gtest tap locales psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron pgaudit)
 sanitizers=(gtest clang)
 lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy psycopg3 promtool)
 parts=()
@@ -151,6 +151,7 @@ works() {
 		benchmark) includes benchmark/benchmark.h && links -lbenchmark ;;
 		clang) fuzzes ;;
 		tap) runs prove && /usr/bin/perl -MIPC::Run -MTest::More -MTime::HiRes -e 1 ;;
+		locales) runs localedef && [ -e /usr/share/i18n/locales/ja_JP ] || [ ! -e /etc/debian_version ] ;; # elsewhere their test is skipped
 		binutils) runs nm objdump ;;
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
 		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy, xxhash' ;;

@@ -1,0 +1,14 @@
+from django.db import migrations, models
+
+
+class Migration(migrations.Migration):
+    operations = [
+        migrations.CreateModel(
+            "Product",
+            [
+                ("id", models.AutoField(primary_key=True)),
+                ("title", models.CharField(max_length=50)),
+                ("price", models.IntegerField()),
+            ],
+        )
+    ]
