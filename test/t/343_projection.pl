@@ -1,4 +1,4 @@
-# The guide's projection stays equal to its table through writes, backfills, migrations and crashes, as an ordinary role on stock settings.
+# The guide's projection stays equal to its table through writes, rebuilds, migrations and crashes, as an ordinary role on stock settings.
 # SEED=1 decides the writes and the order of the steps.
 # tier: more
 use strict;
@@ -8,6 +8,7 @@ use FindBin;
 use lib $FindBin::RealBin;
 use List::Util qw(shuffle);
 use PostgreSQL::Test::Utils;
+use Projection;
 use Queen;
 use Test::More;
 
@@ -25,39 +26,17 @@ sub guide
 my $build = guide(qr/declare_capture/);
 my $retry = guide(qr/retry_blocked/);
 my ($function) = $build =~ /^CREATE (FUNCTION.*\$\$;)$/ms or die 'the guide has no function';
-my ($empty, $backfill) = guide(qr/TRUNCATE/) =~ /(.*)^(CALL.*)/ms or die 'the guide has no rebuild';
-my $resume = $backfill =~ s/\}/, "resume": true}/r;
+my $rebuild = guide(qr/list_captures/);
 
-# The test modules turn restart_after_crash off.
-my $node = new_node('projection', settings => 'restart_after_crash = on');
-my @as_owner = (extra_params => [ '-U', 'shop' ]);
+my $node = projection_node(guide(qr/CREATE ROLE/));
 my $rows = 2000;
-my @loads;
-
-sub sql { return $node->safe_psql('postgres', $_[0], @as_owner, timeout => $PostgreSQL::Test::Utils::timeout_default); }
-sub await
-{
-	my ($condition) = @_;
-
-	return wait_until(sub { sql("SELECT $condition") eq 't' }, $condition);
-}
 
 sub redefine { sql("CREATE OR REPLACE $_[0]"); }
-sub pick { return $_[ rand @_ ]; }
-
-sub session
-{
-	my $session = background($node, @as_owner);
-
-	$session->{pid} = $session->query_safe('SELECT pg_backend_pid()');
-	return $session;
-}
-
 sub fill { sql("INSERT INTO orders SELECT n, 'c' || n % 20, nullif(n % 50, 0) FROM generate_series(1, $rows) n ON CONFLICT DO NOTHING"); }
 
 # ---- writers ----
 
-# They leave odd ids alone, so that the test can lock those. A changed key is negative, and no two writers deadlock.
+# A changed key is negative, and no two writers deadlock.
 my %writes = (
 	'insert@6' => q{INSERT INTO orders VALUES (:id, 'c' || :n % 20, :n) ON CONFLICT (id) DO UPDATE SET amount = :n;},
 	'rare_customer@1' => q{INSERT INTO orders VALUES (:id, 'rare' || :n, NULL) ON CONFLICT DO NOTHING;},
@@ -70,33 +49,16 @@ my %writes = (
 	'rollback@2' => q{BEGIN; DELETE FROM orders WHERE id = :id; ROLLBACK;},
 	'savepoint@2' => q{BEGIN; UPDATE orders SET amount = :n WHERE id = :id; SAVEPOINT s; DELETE FROM orders WHERE id = :id; ROLLBACK TO s; COMMIT;});
 
-sub start_writers
-{
-	my %scripts = @_;
-
-	$_ = "\\set id 2 * random(1, $rows / 2)\n\\set n random(1, 999)\n" . s/; /;\n/gr . "\nSELECT nextval('writes');" foreach values %scripts;
-	push @loads, load($node, '-U shop -c 3 -R 300 --random-seed ' . int(rand(1e9)), %scripts);
-	await_writes();
-}
-
-sub await_writes { await('last_value > ' . (50 + int(rand(100))) . ' + ' . sql('SELECT last_value FROM writes') . ' FROM writes'); }
-
-sub stop_writers
-{
-	stop_load(@loads);
-	finish_load($_, 'no writer has failed') foreach splice @loads;
-}
-
 # ---- what must hold ----
-
-sub catch_up { await(q{sum(lag) = 0 FROM queen.lag('orders', 'totals')}); }
 
 # The numbers of wrong rows, of wrong totals and of dead letters, once the handler has caught up.
 sub differences
 {
-	catch_up();
+	catch_up('orders/totals');
 	return sql(q{
-		SELECT (SELECT count(*) FROM orders o FULL JOIN order_copy c USING (id) WHERE o::text IS DISTINCT FROM c::text),
+		SELECT (SELECT count(DISTINCT id) FROM (
+				SELECT id FROM (SELECT id, o::text AS content, 1 AS side FROM orders o UNION ALL SELECT id, (id, customer, amount)::text, -1 FROM order_copy) s
+				GROUP BY id, content HAVING sum(side) <> 0) s),
 			(SELECT count(*) FROM (SELECT customer, coalesce(sum(amount), 0) AS total FROM orders GROUP BY 1) o FULL JOIN totals t USING (customer)
 				WHERE coalesce(o.total, 0) IS DISTINCT FROM t.total),
 			(SELECT count(*) FROM queen.search_dead('orders'))});
@@ -107,7 +69,7 @@ sub step
 {
 	my ($name, $action) = @_;
 
-	start_writers(%writes);
+	start_writers($rows, %writes);
 	$action->();
 	await_writes();
 	stop_writers();
@@ -138,38 +100,18 @@ sub during_call
 	$gate->{run}->kill_kill;
 }
 
-sub crash
-{
-	kill_and_revive($node, $_[0]);
-	$_->{h}->kill_kill foreach splice @loads;
-	start_writers(%writes);
-}
-
-# A backfill saves its position after 32 batches, and each locked row ends one.
+# The keeper has sent the rows before a locked one.
 sub interrupted_rebuild
 {
 	my ($interrupt) = @_;
-	my ($holder, $sender) = (session(), session());
-	my @ids = map { 40 * $_ + 1 } 1 .. 36;
+	my $holder = session();
 
-	sql($empty);
-	$holder->query_safe(join('', 'BEGIN;', map { "SAVEPOINT s$_; SELECT FROM orders WHERE id = $_ FOR UPDATE;" } reverse @ids));
-	$sender->query_until(qr/sent/, "\\echo sent\n$backfill");
-	foreach my $id (@ids)
-	{
-		wait_until(sub {
-			$holder->query_safe("SELECT count(*) FROM pg_locks JOIN orders ON transactionid = orders.xmax WHERE id = $id AND pid = $sender->{pid} AND NOT granted");
-		}, "the backfill to wait for row $id");
-		$holder->query_safe("ROLLBACK TO s$id") if $id != $ids[-1];
-	}
-	$interrupt->($sender->{pid});
-	$_->{run}->kill_kill foreach $holder, $sender;
-
-	# a backfill that began again would wait for this row
-	$holder = session();
-	$holder->query_safe('BEGIN; SELECT FROM orders WHERE id = 1 FOR UPDATE');
-	sql($resume);
-	$holder->quit;
+	sql('DELETE FROM order_copy WHERE id = 1');
+	$holder->query_safe("BEGIN; SELECT FROM orders WHERE id = $rows / 2 + 1 FOR UPDATE");
+	sql($rebuild);
+	await('count(*) > 0 FROM order_copy WHERE id = 1');
+	$interrupt->(keeper());
+	$holder->{run}->kill_kill;
 }
 
 my %steps = (
@@ -179,13 +121,12 @@ my %steps = (
 		stop_writers();
 		is(differences(), '0|0|0', 'no truncated row is left');
 		fill();
-		start_writers(%writes);
+		start_writers($rows, %writes);
 	},
-	'a rebuild' => sub { sql($empty . $backfill) },
-	'a rebuild that is cancelled and resumed' => sub {
-		interrupted_rebuild(sub { sql("SELECT pg_cancel_backend($_[0])"); await("state = 'idle' FROM pg_stat_activity WHERE pid = $_[0]") });
-	},
-	'a rebuild that is resumed after a crash' => sub { interrupted_rebuild(sub { crash(pick(0, $_[0])) }) },
+	'a rebuild' => sub { sql("INSERT INTO order_copy VALUES (0, 'stray', 1, '0'); $rebuild") },
+	'a rebuild whose keeper is terminated' => sub { interrupted_rebuild(sub { $node->safe_psql('postgres', "SELECT pg_terminate_backend($_[0], 180000)") }) },
+	'a crash during a rebuild' => sub { interrupted_rebuild(sub { crash(pick(0, $_[0])) }) },
+	'the migration of the guide' => sub { sql(guide(qr/USING/)) },
 	'a renamed column of the sums' => sub {
 		sql('ALTER TABLE totals RENAME total TO revenue');
 		await_failures('does not exist');
@@ -196,21 +137,15 @@ my %steps = (
 	},
 	'a renamed column of the table' => sub {
 		stop_writers();
-		start_writers(map { $_ => $writes{$_} } grep { !/^customer/ } keys %writes);
+		start_writers($rows, map { $_ => $writes{$_} } grep { !/^customer/ } keys %writes);
 		sql('ALTER TABLE orders RENAME customer TO buyer');
-		await_failures('not-null');
-		sql('ALTER TABLE order_copy RENAME customer TO buyer');
-		redefine($function =~ s/\bo\.customer\b/o.buyer/gr);
-		sql($empty . $backfill);
-		# the old name returns, for the other steps
-		stop_writers();
-		catch_up();
-		sql("ALTER TABLE orders RENAME buyer TO customer; ALTER TABLE order_copy RENAME buyer TO customer; CREATE OR REPLACE $function");
-		start_writers(%writes);
+		await_writes();
+		catch_up('orders/totals');
+		sql('ALTER TABLE orders RENAME buyer TO customer');
 	},
 	'a change from int to bigint, which the copy does not need' => sub {
 		sql('ALTER TABLE orders ALTER id TYPE bigint, ALTER amount TYPE bigint');
-		start_writers(
+		start_writers($rows,
 			large_key => q{INSERT INTO orders VALUES (3000000000 + :id, 'large', :n) ON CONFLICT DO NOTHING;},
 			large_amount => q{UPDATE orders SET amount = 3000000000 + :n WHERE id = :id;});
 		await('count(*) FILTER (WHERE id > 3e9) > 0 AND count(*) FILTER (WHERE amount > 3e9) > 0 FROM order_copy');
@@ -221,20 +156,20 @@ my %steps = (
 
 # ---- the run ----
 
-my $seed = $ENV{SEED} || 1;
-note("SEED=$seed");
-srand($seed);
-$node->safe_psql('postgres', guide(qr/CREATE ROLE/));
-sql(guide(qr/CREATE TABLE orders/) . 'CREATE SEQUENCE writes; CREATE SEQUENCE keys');
+sql(guide(qr/CREATE TABLE orders/) . 'CREATE SEQUENCE keys');
 fill();
-step('the first backfill', sub { sql($build) });
+step('the first rebuild', sub { sql($build) });
 step($_, $steps{$_}) foreach shuffle(sort keys %steps);
+
+# A row's events now change their partition with its customer.
+sql(q{BEGIN; SELECT queen.drop_capture('orders', 'orders'); SELECT queen.declare_capture('orders', 'orders', '{"partition_by": ["customer"]}'); COMMIT});
+step("$_, with partition_by", $steps{$_}) foreach 'a rebuild', 'kill -9 of the handler';
 is($node->safe_psql('postgres', 'SELECT * FROM queen.verify()'), '', 'queen.verify() finds nothing');
 check_log($node);
 
 # ---- controls ----
 
-redefine($function =~ s/^BEGIN$/BEGIN IF event ->> 'op' = 'd' THEN RETURN; END IF;/mr);
+redefine($function =~ s/ LOOP$/ LOOP CONTINUE WHEN e.message ->> 'op' = 'd';/mr);
 sql('DELETE FROM orders WHERE id = 1');
 is(differences(), '1|1|0', 'a handler that ignores deletions is noticed');
 

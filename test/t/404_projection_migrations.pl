@@ -7,7 +7,7 @@ use warnings;
 use FindBin;
 use lib $FindBin::RealBin;
 use JSON::PP;
-use List::Util qw(shuffle);
+use List::Util qw(shuffle uniq);
 use PostgreSQL::Test::Utils;
 use Projection;
 use Queen;
@@ -114,29 +114,35 @@ sub other_columns
 		WHERE attrelid = 'items'::regclass AND attname ~ '^added' AND NOT attisdropped AND attgenerated = '' AND attidentity = '' ORDER BY attnum});
 }
 
-# A query that returns the copy's name if its rows differ from the table's, as text.
+# A query for some rows that differ as text: 1 marks the table's, and -1 the copy's. A missing column counts as null.
 sub comparison
 {
 	my ($copy) = @_;
 	my $capture = $captures{ $copy =~ s{/.*}{}r };
 	my ($where, $columns) = @{ $capture->{options} }{qw(where columns)};
 	my $former = join '', map { " || jsonb_build_object('$_', $renamed{$_})" } sort keys %renamed;
-	my $sent = $columns ? "WHERE key IN ('" . join("', '", map { ($_, $renamed{$_} // ()) } 'id', @$columns) . "')" : '';
+	my %is_sent = map { ($renamed{$_} // $_) => 1 } 'id', @{ $columns // [] };
+	my $sent = $columns ? "AND key IN ('" . join("', '", keys %is_sent, grep { $is_sent{ $renamed{$_} } } keys %renamed) . "')" : '';
 	my $retired = join ',', grep { !$renamed{$_} } keys %retired;
 
 	$where = ($where // 'true') =~ s/(\w+)/$renamed{$1} \/\/ $1/ger;
 	return qq{
-		SELECT '$copy' FROM (
-			SELECT (SELECT jsonb_object_agg(key, value) FROM jsonb_each(to_jsonb(i) $former) $sent)::text, 1 FROM items i WHERE $where
+		SELECT '$copy', sum(side), content FROM (
+			SELECT (SELECT jsonb_object_agg(key, value) FROM jsonb_each(to_jsonb(i) $former) WHERE value <> 'null' $sent)::text, 1 FROM items i WHERE $where
 			UNION ALL
-			SELECT ((event -> 'after') - '{$retired}'::text[])::text, -1 FROM copies WHERE copy = '$copy') s (content, side)
-		GROUP BY content HAVING sum(side) <> 0 LIMIT 1};
+			SELECT (SELECT jsonb_object_agg(key, value) FROM jsonb_each(event -> 'after') WHERE value <> 'null' AND key <> ALL ('{$retired}'))::text, -1
+			FROM copies WHERE copy = '$copy') s (content, side)
+		GROUP BY content HAVING sum(side) <> 0 ORDER BY content LIMIT 4};
 }
 
 sub wrong_copies
 {
 	catch_up(@copies);
-	return join ' ', sort split /\n/, sql(join ';', map { comparison($_) } @copies);
+
+	my $differences = sql(join ';', map { comparison($_) } sort @copies);
+
+	note($differences) if $differences;
+	return join ' ', uniq($differences =~ /^([^|]+)/mg);
 }
 
 # The problems of captures, and any dead letters, as "code queue/group". They would be collected only every 15 seconds.
@@ -237,7 +243,7 @@ sub refused
 {
 	my ($statement) = @_;
 
-	like(error_of($statement), qr/ERROR:  (?!42|22|23|XX).*captur/s, "$statement is refused");
+	like(error_of($statement), qr/ERROR: .*cannot capture table/, "$statement is refused");
 }
 
 sub trigger_of { return sql("SELECT quote_ident(tgname) FROM pg_trigger WHERE tgrelid = 'items'::regclass AND pg_get_triggerdef(oid) ~ '''$_[0]'''"); }
@@ -250,7 +256,7 @@ sub crash_at_locked_row
 
 	await("count(*) > 0 FROM copies WHERE event ->> 'op' = 'r' AND $has_begun");
 	like(sql('SELECT problem FROM queen.list_captures()'), qr/its rows are being sent again/, 'a capture says that its rows are being sent again');
-	crash(pick(0, $node->safe_psql('postgres', q{SELECT pid FROM pg_stat_activity WHERE backend_type ~ 'keeper' AND datname = 'postgres'})));
+	crash(pick(0, keeper()));
 	$holder->{run}->kill_kill;
 }
 
@@ -338,15 +344,15 @@ my %rounds = (
 			my ($migration, $holder) = (session(), session());
 
 			# The holder gets the table right after the migration, but the keeper may still be faster.
-			do
-			{
+			wait_until(sub {
 				$holder->query_safe('SET client_min_messages = error; ROLLBACK');
 				$migration->query_safe('SET client_min_messages = error; BEGIN;' . addition());
 				$holder->query_until(qr/sent/, "\\echo sent\n$row_lock\n");
 				await("count(*) > 0 FROM pg_locks WHERE pid = $holder->{pid} AND NOT granted");
 				$migration->query_safe('COMMIT');
 				$holder->query_safe('SELECT');
-			} until (sql('SELECT count(problem) FROM queen.list_captures()') == @queues);
+				return sql(q{SELECT count(problem) FROM queen.list_captures()});
+			}, 'the holder to be first');
 			$migration->quit;
 			crash_at_locked_row($holder, "event -> 'after' ? 'added$serial'");
 		});

@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-our @EXPORT = qw(projection_node sql error_of await pick session start_writers await_writes stop_writers crash catch_up);
+our @EXPORT = qw(projection_node sql error_of await pick session start_writers await_writes stop_writers keeper crash catch_up);
 
 my @as_owner = (extra_params => [ '-U', 'shop' ]);
 my ($node, @loads, %last_scripts);
@@ -71,6 +71,11 @@ sub stop_writers
 {
 	stop_load(@loads);
 	finish_load($_, 'no writer has failed') foreach splice @loads;
+}
+
+sub keeper
+{
+	return wait_until(sub { $node->safe_psql('postgres', q{SELECT pid FROM pg_stat_activity WHERE backend_type = 'queen keeper' AND datname = 'postgres'}) }, 'a keeper');
 }
 
 # Kills a process, or the postmaster (0), and starts the writers again.
