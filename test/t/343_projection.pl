@@ -140,6 +140,7 @@ my %steps = (
 		start_writers($rows, map { $_ => $writes{$_} } grep { !/^customer/ } keys %writes);
 		sql('ALTER TABLE orders RENAME customer TO buyer');
 		await_writes();
+		# an event without the old name would block the handler
 		catch_up('orders/totals');
 		sql('ALTER TABLE orders RENAME buyer TO customer');
 	},

@@ -145,13 +145,12 @@ sub wrong_copies
 	return join ' ', uniq($differences =~ /^([^|]+)/mg);
 }
 
-# The problems of captures, and any dead letters, as "code queue/group". They would be collected only every 15 seconds.
+# The problems of captures, as "severity code queue/group".
 sub problems
 {
-	$node->safe_psql('postgres', 'SELECT queen.collect()');
 	return sql(q{
 		SELECT string_agg(concat(severity, ' ', code, ' ', queue, '/' || consumer_group), ', ' ORDER BY code, concat(queue, '/', consumer_group) COLLATE "C")
-		FROM queen.list_problems() WHERE code ~ '^capture|dead'});
+		FROM queen.list_problems() WHERE code ~ '^capture'});
 }
 
 sub gaps { return join ', ', map { "critical capture_gap $_" } sort @_; }
@@ -162,10 +161,9 @@ sub under_writes
 	my ($action) = @_;
 
 	start_writers($rows, %writes);
-	my @result = $action->();
+	$action->();
 	await_writes();
 	stop_writers();
-	return @result;
 }
 
 sub is_right
@@ -183,6 +181,11 @@ sub heals
 
 	under_writes(ref $action ? $action : sub { sql($action) });
 	is_right($name);
+}
+
+sub migrates
+{
+	foreach my $statement (@_) { heals($statement, $statement); }
 }
 
 # The copies have lost a change. Each has the problem until it is rebuilt itself.
@@ -246,6 +249,7 @@ sub refused
 	like(error_of($statement), qr/ERROR: .*cannot capture table/, "$statement is refused");
 }
 
+sub constraint_of { return sql("SELECT conname FROM pg_constraint WHERE conrelid = 'items'::regclass AND contype = '$_[0]'"); }
 sub trigger_of { return sql("SELECT quote_ident(tgname) FROM pg_trigger WHERE tgrelid = 'items'::regclass AND pg_get_triggerdef(oid) ~ '''$_[0]'''"); }
 sub copies_of { return grep { m{^$_[0]/} } @copies; }
 
@@ -256,6 +260,7 @@ sub crash_at_locked_row
 
 	await("count(*) > 0 FROM copies WHERE event ->> 'op' = 'r' AND $has_begun");
 	like(sql('SELECT problem FROM queen.list_captures()'), qr/its rows are being sent again/, 'a capture says that its rows are being sent again');
+	like(problems(), qr/^notice capture_resend/, 'and so does a notice');
 	crash(pick(0, keeper()));
 	$holder->{run}->kill_kill;
 }
@@ -264,30 +269,30 @@ my $row_lock = 'BEGIN; SELECT FROM items WHERE id % 2 = 1 AND amount > 900 ORDER
 
 my %rounds = (
 	'added columns' => sub {
-		heals($_, $_) foreach addition(), addition(pick('int', 'int GENERATED ALWAYS AS (length(code) * 2) STORED', 'int GENERATED ALWAYS AS IDENTITY'));
+		migrates(addition(), addition(pick('int', 'int GENERATED ALWAYS AS IDENTITY')));
 	},
-	'a dropped column' => sub { heals($_, $_) for 'ALTER TABLE items DROP ' . some_column() },
+	'a dropped column' => sub { migrates('ALTER TABLE items DROP ' . some_column()) },
 	'a cascade' => sub {
 		heals("a column with its domain's default", 'CREATE DOMAIN grade AS int DEFAULT 3;' . addition('grade'));
-		heals($_, $_) for 'DROP DOMAIN grade CASCADE';
+		migrates('DROP DOMAIN grade CASCADE');
 	},
 	'a replaced column' => sub {
 		my $column = some_column();
 
-		heals($_, $_) for "ALTER TABLE items DROP $column, ADD $column int DEFAULT -1";
+		migrates("ALTER TABLE items DROP $column, ADD $column int DEFAULT -1");
 	},
 	'a changed type' => sub {
 		my $column = some_column();
 
-		heals($_, $_) for "ALTER TABLE items ALTER $column TYPE " . pick('numeric(12, 2)', 'text');
-		heals($_, $_) for 'ALTER TABLE items ALTER extra TYPE int USING (extra + 1) % 1000';
+		migrates("ALTER TABLE items ALTER $column TYPE " . pick('numeric(12, 2)', 'text'));
+		migrates('ALTER TABLE items ALTER extra TYPE int USING (extra + 1) % 1000');
 		sql("ALTER TABLE items DROP $column");
 	},
-	'a wider key' => sub { heals($_, $_) for 'ALTER TABLE items ALTER id TYPE bigint' },
+	'a wider key' => sub { migrates('ALTER TABLE items ALTER id TYPE bigint') },
 	'a changed expression' => sub {
+		migrates(addition('int GENERATED ALWAYS AS (1) STORED'));
 		return if sql('SHOW server_version_num') < 170000;
-		heals($_, $_) for addition('int GENERATED ALWAYS AS (length(code)) STORED');
-		heals($_, $_) for "ALTER TABLE items ALTER added$serial SET EXPRESSION AS (-length(code))";
+		migrates("ALTER TABLE items ALTER added$serial SET EXPRESSION AS (2)");
 	},
 	'a renamed column' => sub {
 		my $column = some_column();
@@ -303,12 +308,12 @@ my %rounds = (
 		rename_column("new_$column", $column);
 		heals('a declaration that ends the former names', declare());
 	},
-	'an enum' => sub { heals($_, $_) for renamed_label() },
+	'an enum' => sub { migrates(renamed_label()) },
 	'a composite type' => sub {
 		my $field = 'field' . ++$serial;
 
-		heals($_, $_) foreach "ALTER TYPE spot ADD ATTRIBUTE $field int",
-		  pick("ALTER TYPE spot RENAME ATTRIBUTE $field TO new_$field", "ALTER TYPE spot DROP ATTRIBUTE $field");
+		migrates("ALTER TYPE spot ADD ATTRIBUTE $field int",
+			pick("ALTER TYPE spot RENAME ATTRIBUTE $field TO new_$field", "ALTER TYPE spot DROP ATTRIBUTE $field"));
 	},
 	'more columns' => sub {
 		push @{ $captures{items_narrow}{options}{columns} }, pick(qw(mood spot extra));
@@ -335,7 +340,7 @@ my %rounds = (
 		heals('refused statements', sub {
 			refused("ALTER TABLE items $_") foreach 'ALTER id TYPE bigint USING id + 1000000', q{ALTER code TYPE text USING code || 'x'},
 			  'ALTER region TYPE text USING upper(region)', 'ALTER amount TYPE int USING amount * 2', 'DROP code CASCADE', 'DROP region', 'DROP amount',
-			  'ALTER code DROP NOT NULL', 'DROP CONSTRAINT ' . sql(q{SELECT conname FROM pg_constraint WHERE conrelid = 'items'::regclass AND contype = 'u'});
+			  'ALTER code DROP NOT NULL', 'DROP CONSTRAINT ' . constraint_of('u');
 		});
 	},
 
@@ -402,6 +407,16 @@ my %rounds = (
 			leaves_gaps("$verb TRIGGER for $queue", copies_of($queue));
 		}
 	},
+	'a replaced primary key' => sub {
+		my $replace = sub { 'ALTER TABLE items DROP CONSTRAINT ' . constraint_of('p') . ", ADD PRIMARY KEY ($_[0]), $_[1]" };
+		my @keyed_by_it = grep { !/code/ } @copies;
+
+		push @{ $captures{items_narrow}{options}{columns} }, 'code';
+		heals('a primary key with more columns', declare() . $replace->('id, code', 'ADD CONSTRAINT one_id UNIQUE (id)'));
+		under_writes(sub { sql($replace->('id', 'DROP CONSTRAINT one_id')) });
+		is(problems(), gaps(@keyed_by_it), 'a primary key that lacks a former column is a problem, unless the capture has its own key');
+		heals('their rebuilds', sub { rebuild(@keyed_by_it) });
+	},
 	'a dropped table' => sub {
 		$serial++;
 		under_writes(sub { sql('BEGIN; DROP TABLE items;' . create_table('items') . declare() . 'COMMIT') });
@@ -430,8 +445,8 @@ check_log($node);
 
 my $function = sql(q{SELECT pg_get_functiondef('apply'::regproc)});
 
-sql($function =~ s/WHEN 'c', 'u', 'r'/WHEN 'r' THEN NULL; WHEN 'c', 'u'/r . ';' . renamed_label() . 'ALTER TABLE items ALTER extra TYPE int USING -extra');
-like(wrong_copies(), qr{^items/first items/second items_by_code/first items_by_region/first items_large/first}, 'handlers that ignore rows that are sent again are noticed');
+sql($function =~ s/WHEN 'c', 'u', 'r'/WHEN 'r' THEN NULL; WHEN 'c', 'u'/r . ';' . addition());
+is(wrong_copies(), join(' ', sort grep { !/narrow/ } @copies), 'handlers that ignore rows that are sent again are noticed');
 
 sql($function =~ s/DELETE FROM copies WHERE copy = name;/NULL;/r . "; SET session_replication_role = replica; $deletion");
 rebuild(@copies);
