@@ -331,6 +331,7 @@ my %rounds = (
 	'a rollback' => sub { heals('a migration that rolls back', 'BEGIN;' . addition() . 'ALTER TABLE items RENAME amount TO sum; ROLLBACK') },
 	'a renamed table' => sub {
 		heals('a table is renamed, and renamed back', addition() . 'BEGIN; ALTER TABLE items RENAME TO things; ALTER TABLE things RENAME TO items; COMMIT');
+		sql(declare());
 	},
 	'a rewrite' => sub { heals('a rewrite during a resend', addition() . pick('VACUUM FULL items', 'REINDEX TABLE CONCURRENTLY items')) },
 	'disabled triggers' => sub {
