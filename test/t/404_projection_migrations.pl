@@ -220,7 +220,7 @@ sub some_column
 }
 
 # Deletes a row that is in every copy, and that no writer touches.
-my $deletion = 'DELETE FROM items WHERE id = (SELECT max(id) FROM items WHERE id % 2 = 1 AND amount > 900);';
+my $deletion = 'DELETE FROM items WHERE id = (SELECT max(id) FROM items WHERE id % 2 = 1 AND amount > 800);';
 
 sub renamed_label
 {
@@ -265,7 +265,7 @@ sub crash_at_locked_row
 	$holder->{run}->kill_kill;
 }
 
-my $row_lock = 'BEGIN; SELECT FROM items WHERE id % 2 = 1 AND amount > 900 ORDER BY id DESC LIMIT 1 FOR UPDATE;';
+my $row_lock = 'BEGIN; SELECT FROM items WHERE id % 2 = 1 AND amount > 800 ORDER BY id DESC LIMIT 1 FOR UPDATE;';
 
 my %rounds = (
 	'added columns' => sub {
