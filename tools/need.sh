@@ -151,7 +151,7 @@ works() {
 		benchmark) includes benchmark/benchmark.h && links -lbenchmark ;;
 		clang) fuzzes ;;
 		tap) runs prove && /usr/bin/perl -MIPC::Run -MTest::More -MTime::HiRes -e 1 ;;
-		locales) runs localedef && [ -e /usr/share/i18n/locales/ja_JP ] || [ ! -e /etc/debian_version ] ;; # elsewhere their test is skipped
+		locales) [ ! -e /etc/debian_version ] || [ -e /usr/share/i18n/locales/ja_JP ] ;; # elsewhere their test is skipped
 		binutils) runs nm objdump ;;
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
 		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy, xxhash' ;;
