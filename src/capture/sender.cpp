@@ -243,12 +243,14 @@ capture_applies(const Capture &capture)
 				 psprintf("table %s was written %s", table_name(capture.source),
 						  IsLogicalWorker() ? "by a subscription" : "while session_replication_role was replica")) &&
 		!IsLogicalWorker())
-		ereport(WARNING,
-				(errcode(ERRCODE_WARNING),
-				 errmsg("changes of table \"%s\" are not sent to queue \"%s\"", get_rel_name(capture.source),
-						capture.queue),
-				 errdetail("session_replication_role is \"replica\"."),
-				 errhint("Call queen.rebuild() for each consumer group, which empties its copy and fills it again.")));
+		ereport(
+			WARNING,
+			(errcode(ERRCODE_WARNING),
+			 errmsg("changes of table \"%s\" are not sent to queue \"%s\"", get_rel_name(capture.source),
+					capture.queue),
+			 errdetail("session_replication_role is \"replica\"."),
+			 errhint(
+				 "Call queen.rebuild() for each consumer group, to have it empty its copy and get all rows again.")));
 	return false;
 }
 
