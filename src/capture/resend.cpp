@@ -337,7 +337,7 @@ keep_pace(Resend *resend, const QueueRow *queue, std::span<const GroupRow> group
 Turn
 take_turn(Resend *resend, const LocalArray<Resend> &all)
 {
-	bool is_changed = !resend->is_begun;
+	bool is_changed = !resend->is_begun || resend->error != nullptr;
 	Turn turn = Turn::worked;
 	QueueRow queue;
 	int count = 0;
@@ -494,7 +494,10 @@ resend_step(core::Micros now)
 		next->at = now;
 	else if (turn != Turn::failed)
 		next->at = now + Max(Min(idle / 8, 5 * USECS_PER_SEC), Max(4 * took, USECS_PER_SEC / 50));
-	if (turn == Turn::is_held || turn == Turn::failed)
+	/* a keeper that waits makes way for the very handlers that it waits for */
+	if (turn == Turn::worked || (turn != Turn::ended && idle < USECS_PER_MINUTE))
+		agenda_foresee(Chore::punctual);
+	else if (turn == Turn::is_held || turn == Turn::failed)
 		agenda_foresee(Chore::statistics);
 	return 0;
 }
