@@ -26,7 +26,7 @@ sub guide
 my $build = guide(qr/declare_capture/);
 my $retry = guide(qr/retry_blocked/);
 my ($function) = $build =~ /^CREATE (FUNCTION.*\$\$;)$/ms or die 'the guide has no function';
-my $rebuild = guide(qr/list_captures/);
+my $rebuild = guide(qr/^SELECT queen.rebuild/);
 
 my $node = projection_node(guide(qr/CREATE ROLE/));
 my $rows = 2000;
