@@ -4,7 +4,7 @@
 #   REPS, SECONDS_EACH, SYNC: see bench/common.sh. A difference of a few per cent needs more pairs: REPS=9 SECONDS_EACH=2
 #   RELEASE=COMMIT            what to compare with; by default, the last release in sql/released/COMMITS
 #   RELEASE_TREE, RELEASE_BIN a build of it that exists: see use_release in bench/common.sh
-#   CASES="jobs_1 jobs_100 keyed_1 log_1 log_100 reports_100 leases_100 steps_1"
+#   CASES="jobs_1 jobs_100 keyed_1 log_1 log_100 reports_100 leases_100 steps_1 capture_1"
 #
 # Each version has a server of its own and one client. Both run at once on one core, so that a slow moment of that core hits both.
 # A round adds, takes and completes one message or a batch of 100, in three commits, and "steps" saves five steps in between.
@@ -45,6 +45,11 @@ log_script log_1 1 "SELECT queen.push('log_1', :message);"
 log_script log_100 100 "SELECT count(*) FROM queen.push_batch('log_100', :messages);"
 script steps_1 "SELECT queen.enqueue('steps_1', :message);" "SELECT message_id AS id, receipt FROM queen.dequeue('steps_1') \\gset" \
 	"SELECT queen.save_step(:id::uuid, :receipt::uuid, 'step "{1..5}"', '{\"done\": true}');" "SELECT queen.complete(:id::uuid, :receipt::uuid);"
+log_script capture_1 1 "INSERT INTO captured (content) VALUES (:message);"
+for server in "${host[@]}"; do
+	PGHOST=$server PGDATABASE=queen execute "CREATE TABLE captured (id bigserial PRIMARY KEY, at timestamptz DEFAULT now(), content jsonb)" \
+		"SELECT queen.declare_capture('captured', 'capture_1')"
+done
 # as a library's worker ends jobs, and the leases of as many partitions
 report="SELECT queen.worker_report(NULL, ('[' || :reports || ']')::json);"
 script reports_100 "SELECT count(*) FROM queen.enqueue_batch('reports_100', :messages);" \
@@ -69,7 +74,7 @@ rounds() (
 
 head_row queue synchronous_commit batch "messages a processor second" "queen $(control_version "$RELEASE_TREE/queen.control")" ratio range bar
 for sync in $syncs; do
-	for name in ${CASES:-jobs_1 jobs_100 keyed_1 log_1 log_100 reports_100 leases_100 steps_1}; do
+	for name in ${CASES:-jobs_1 jobs_100 keyed_1 log_1 log_100 reports_100 leases_100 steps_1 capture_1}; do
 		forget
 		for ((n = 0; n < reps; n++)); do
 			rounds released "$name" "${name#*_}" "$sync" &
