@@ -5,6 +5,8 @@
  */
 #include "capture/capture.h"
 
+#include <utility>
+
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"

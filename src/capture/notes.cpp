@@ -130,7 +130,7 @@ gap_note(const QueueRow *queue, const char *cause, const char *group)
 	const GroupRow *groups = group != nullptr ? group_list(queue->queue_id, nullptr, &count) : nullptr;
 
 	for (const GroupRow &other : std::span(groups, (Size) count))
-		if (strcmp(other.name, group) != 0)
+		if (!is_same_text(other.name, group))
 			own.rebuilt.append(other.name);
 	for (const Gap &gap : gaps_read(queue->queue_id))
 	{

@@ -76,12 +76,10 @@ operation_of(const TriggerData *call, const Capture &capture)
 {
 	LocalArray<RowMove> &moves = trigger_news()->moves;
 	const RowMove own = {capture.trigger, GetActiveSnapshot()->curcid};
-	RowMove *found = std::ranges::find_if(
-		moves, [&](const RowMove &move) { return move.trigger == own.trigger && move.command == own.command; });
-	const bool was_moving = found != moves.end();
+	const auto is_own = [&](const RowMove &move) { return move.trigger == own.trigger && move.command == own.command; };
+	const int others = (int) (std::remove_if(moves.begin(), moves.end(), is_own) - moves.begin());
+	const bool was_moving = std::exchange(moves.count, others) > others;
 
-	if (was_moving)
-		*found = moves.items[--moves.count];
 	if (TRIGGER_FIRED_BY_INSERT(call->tg_event))
 		return was_moving ? "update" : "insert";
 	if (TRIGGER_FIRED_BY_UPDATE(call->tg_event))

@@ -130,6 +130,9 @@ sub fill
 			CALL queen.run_handlers('orders')});
 		$node->poll_query_until($version, q{SELECT state = 'waiting' FROM queen.list_jobs('orders')}) or die 'the order does not wait';
 	}
+	$node->safe_psql($version, q{
+		CREATE TABLE prices (id int PRIMARY KEY, price money); CREATE TABLE got (op text, price money);
+		SELECT queen.declare_capture('prices', 'prices', '{"partitions": 1}'), queen.subscribe('prices', 'g'); INSERT INTO prices VALUES (1, 5)}) if $version >= 1.4;
 	system_or_bail('pg_dump', @server, '-Fc', '-f', "$dumps/$version", $version);
 	create("proxy$version", $version, "CREATE EXTENSION queen_cluster VERSION '$version' CASCADE") if $has_plproxy && $version >= 1.1;
 }
@@ -171,6 +174,11 @@ sub check_data
 	$sql->(q{SELECT queen.signal_job('orders', message_id, 'approval') FROM queen.list_jobs('orders'); CALL queen.run_handlers('orders')});
 	ok($node->poll_query_until($database, 'TABLE effects ORDER BY 1', "charged\nshipped"), "$what: a handler resumes a waiting job after its saved step");
 	is($sql->(q{SELECT value FROM queen.list_options('orders') WHERE name = 'max_delivery_attempts'}), 25, "$what: and has the standard retries");
+	return if $version < 1.4;
+	$sql->('ALTER TABLE prices ALTER price TYPE money USING price * 2; ALTER TABLE prices RENAME id TO key');
+	ok($node->poll_query_until($database, q{
+			INSERT INTO got SELECT message ->> 'op', (queen.event_row(NULL::prices, message)).price FROM queen.pop('prices', 'g', 10, auto_ack => true);
+			SELECT DISTINCT op, price::numeric FROM got ORDER BY 1}, "c|5.00\nr|10.00"), "$what: a capture's waiting event, and its rows after a migration");
 }
 
 foreach my $version (@releases)
@@ -191,6 +199,7 @@ create('older names', '1.4', q{
 	CREATE FUNCTION clear() RETURNS bigint LANGUAGE plpgsql SET search_path = queen AS 'BEGIN RETURN purge_dead(current_user); END';
 	CREATE FUNCTION queen.retry(id bigint) RETURNS bigint RETURN id});
 restart_on($node, 'today');
+like(($node->psql('1.4', 'ALTER TABLE prices RENAME id TO key'))[2], qr/too old to record this.*ALTER EXTENSION/s, 'until the update, a capture stays as 1.4 can read it');
 
 # ---- the update, and a restore ----
 
