@@ -202,7 +202,7 @@ BEGIN
 					sum(leased)::bigint, sum(blocked)::bigint, min(oldest_at)
 				FROM %2$s GROUP BY consumer_group ORDER BY consumer_group COLLATE "C"$$),
 			('{has_right}', 'read', 'SELECT bool_and(result) FROM %2$s'),
-			('{idempotency_key, step_key, job_type, job_arguments, error_cause, event_row}', 'local', NULL),
+			('{idempotency_key, step_key, job_type, job_arguments, error_cause}', 'local', NULL),
 			('{export_queue}', 'refuse', 'Call queen.export_queue() on each node, while no buckets are moving.'),
 			('{import_queue}', 'refuse', 'Import into the first node before it joins the cluster.'),
 			('{worker_take, worker_wait, worker_report, check_lease}', 'refuse', 'A worker connects to each node, so that the node notices when it dies.'),
@@ -211,7 +211,7 @@ BEGIN
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
 			-- queen.declare_capture refuses where this extension is installed
 			('{write_results, wait_results}', 'none', NULL),
-			('{declare_capture, drop_capture, backfill, rebuild, list_captures, capture}', 'none', NULL),
+			('{declare_capture, drop_capture, backfill, rebuild, list_captures, capture, event_row}', 'none', NULL),
 			-- these are in 35_consume.sql, 36_push.sql, 38_flows.sql, 45_handlers.sql and 75_erase.sql
 			('{wait, wait_any, worker_declare, push_many, enqueue_children, wait_job, declare_handler, erase, list_rights}', 'none', NULL),
 			-- the defaults of both extensions call queen's

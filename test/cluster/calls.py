@@ -26,8 +26,8 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
             pg_get_function_result(oid) r FROM pg_proc)
         SELECT n, a, r FROM f JOIN queen.list_rights() ON routine = n WHERE s = 'queen' AND right_of <> 'owner'
         EXCEPT SELECT n, a, r FROM f WHERE s = 'queen_cluster' ORDER BY 1"""),
-          ["backfill", "capture", "declare_capture", "drop_capture", "list_captures", "list_rights", "optional",
-           "wait_results", "write_results"])
+          ["backfill", "capture", "declare_capture", "drop_capture", "event_row", "list_captures", "list_rights",
+           "optional", "rebuild", "wait_results", "write_results"])
     for call in ("push('q', '1',", "push_batch('q', '[1]',", "push_many('q', '{1}',",
                  "push('q', '1', delay => '1h',",
                  "schedule('q', 'k', '1', delay => '1h',", "declare_cron('q', 'k', '@daily', '1',"):
