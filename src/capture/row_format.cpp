@@ -218,7 +218,8 @@ write_exact(EventWriter *out, const LocalArray<InexactValue> &values)
 		getTypeOutputInfo(column->type, &output, &is_varlena);
 		out->open(column->json_name, '{');
 		out->string("type", format_type_be_qualified(column->type));
-		out->string_at({"exact", side, column->name, "text"}, "text", OidOutputFunctionCall(output, inexact.value));
+		out->string_at({"exact", inexact.side, column->name, "text"}, "text",
+					   OidOutputFunctionCall(output, inexact.value));
 		out->close('}');
 	}
 	out->append("}}");
