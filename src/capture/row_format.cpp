@@ -202,19 +202,22 @@ struct InexactValue
 void
 write_exact(EventWriter *out, const LocalArray<InexactValue> &values)
 {
-	const char *side = nullptr;
+	const char *side = values.items[0].side;
 
 	out->open("exact", '{');
+	out->open(side, '{');
 	for (const InexactValue &inexact : values)
 	{
 		const CapturedColumn *column = inexact.column;
 		Oid output;
 		bool is_varlena;
 
-		if (side != inexact.side && side != nullptr)
+		if (strcmp(side, inexact.side) != 0)
+		{
+			side = inexact.side;
 			out->close('}');
-		if (side != inexact.side)
-			out->open(side = inexact.side, '{');
+			out->open(side, '{');
+		}
 		getTypeOutputInfo(column->type, &output, &is_varlena);
 		out->open(column->json_name, '{');
 		out->string("type", format_type_be_qualified(column->type));

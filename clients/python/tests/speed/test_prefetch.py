@@ -175,7 +175,9 @@ def test_a_cancelled_job_leaves_its_prefetched_batch(db, q, jobs, start, go_on, 
     pg_queen.cancel_job(db, q.name, ids[2])
     until(lambda: len(q.messages()) == 4)
     go_on.set()
-    assert batches.next() == [3, 4]
+    batch = batches.next()
+    # The worker may hear of the cancellation only after it has formed that batch.
+    assert (batch if len(batch) > 1 else batch + batches.next()) == [3, 4]
 
 
 def test_a_batch_has_the_jobs_of_one_node_by_priority(jobs):
