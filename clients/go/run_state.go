@@ -1,0 +1,435 @@
+package queen
+
+// This file has the state of a job's steps during one run, and decides how that run ends.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+)
+
+// steps is shared by the branches of one run. While the handler runs, a wait only looks. The server is told once the
+// handler has returned: its transactions have ended by then, and no two deliveries overlap.
+type steps struct {
+	lease *lease
+	ctx   context.Context // The attempt's. No context of the application cuts a save short.
+	codec Codec
+	root  branch
+
+	load   sync.Once
+	loaded loadedSteps
+	// saving lets no branch go on until the failures so far are saved.
+	saving sync.Mutex
+
+	mu       sync.Mutex
+	uses     map[string]int    // How often each name is in use. Only that of a signal may be repeated.
+	called   map[position]bool // The steps and waits that this run has come to.
+	owed     []debt
+	failures map[string]int // How often each step has failed, replays included.
+	unsaved  []*StepError
+	waits    []wait
+	// exit fails the attempt, whatever the handler returns, and refusal is what each further call gets.
+	exit, refusal error
+	refusals      int
+	mustRequeue   bool
+	hasSaved      bool
+	isCancelled   bool
+	// skipped is a cancellable step that came after the cancellation, unless a step or wait outside has followed it.
+	skipped string
+	// active counts the branches that neither wait for others nor have ended.
+	active int
+}
+
+// position is a step, or the nth wait for a name.
+type position struct {
+	Step  string `json:"step"`
+	Round int    `json:"round"`
+}
+
+func (p position) String() string {
+	if p.Round > 1 {
+		return fmt.Sprintf("%s#%d", p.Step, p.Round)
+	}
+	return p.Step
+}
+
+// debt is a call that earlier runs made after a failure, so that this one must make it, too.
+type debt struct {
+	failed string
+	next   position
+}
+
+// branch makes one call at a time: the handler, a function of Parallel, or the work of a step. Its context leads to it.
+type branch struct {
+	steps       *steps
+	parent      *branch
+	step        string // The step whose work this is, or is a part of.
+	transaction string // Whose transaction it is in.
+
+	// steps.mu guards these.
+	busyWith    string
+	isWaiting   bool
+	isCancelled bool // It has got ErrCancelled.
+	isRefused   bool // A call of it has ended the attempt, or has not run for that reason.
+}
+
+type branchKey struct{}
+
+func branchOf(ctx context.Context) *branch {
+	b, _ := ctx.Value(branchKey{}).(*branch)
+	return b
+}
+
+func (b *branch) into(ctx context.Context) context.Context {
+	return context.WithValue(ctx, branchKey{}, b)
+}
+
+// isAside means that a replay need not come to the branch's steps, or not in the same order.
+func (b *branch) isAside() bool { return b.parent != nil }
+
+func (b *branch) isWithin(other *branch) bool {
+	return b != nil && (b == other || b.parent.isWithin(other))
+}
+
+func newSteps(ctx context.Context, d *lease, codec Codec) *steps {
+	s := &steps{lease: d, ctx: ctx, codec: codec, active: 1}
+	s.root.steps = s
+	return s
+}
+
+func (s *steps) locked(change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+}
+
+// refuse fails the attempt with err. Only the failure of a step's own work is replayed, so a handler must not act on
+// any other error: no further step runs.
+func (s *steps) refuse(err error) error { return s.refuseAs(err, err) }
+
+func (s *steps) refuseAs(err, shown error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.exit == nil || outcomeOf(err) == "fail" && outcomeOf(s.exit) != "fail" {
+		s.exit, s.refusal = err, shown
+	}
+	return shown
+}
+
+// lose ends a run whose job was cancelled, or has gone to another worker.
+func (s *steps) lose() error {
+	s.lease.interrupt(ErrLeaseLost)
+	return context.Cause(s.ctx)
+}
+
+// suspend ends the branch's run. Without waits, the job runs again at once.
+func (b *branch) suspend(waits ...wait) error {
+	s := b.steps
+	s.locked(func() {
+		b.isWaiting, s.waits, s.mustRequeue = true, append(s.waits, waits...), s.mustRequeue || len(waits) == 0
+	})
+	if len(waits) == 0 {
+		return ErrWaiting
+	}
+	return fmt.Errorf("waiting for %q: %w", waits[0].Step, ErrWaiting)
+}
+
+// enter reserves the branch for one call, which must end with leave.
+func enter(ctx context.Context, what string) (*branch, error) {
+	b := branchOf(ctx)
+	if b == nil {
+		return nil, fmt.Errorf("queen: %s needs the context of a job's handler", what)
+	}
+	s := b.steps
+	s.mu.Lock()
+	refusal, busyWith := cmp.Or(context.Cause(s.ctx), s.refusal), b.busyWith
+	if refusal == nil && b.isWaiting {
+		refusal = ErrWaiting
+	}
+	if refusal != nil {
+		s.refusals++
+	} else if b.transaction == "" && busyWith == "" {
+		b.busyWith = what
+	}
+	refusals := s.refusals
+	s.mu.Unlock()
+
+	switch {
+	case refusal != nil && refusals > 1000:
+		// The handler is a loop that ignores all errors.
+		runtime.Goexit()
+	case refusal == ErrWaiting && refusals == 1 && s.exitError() == nil:
+		s.lease.host.log.Warn("a handler goes on after ErrWaiting; return that error, and use Parallel instead of goroutines",
+			s.lease.attrs("refused", what)...)
+	case refusal == nil && b.transaction != "":
+		refusal = s.refuse(failf("%s is inside the transaction of %s", what, b.transaction))
+	case refusal == nil && busyWith != "":
+		refusal = s.refuse(failf("%s began during %s, with the same context\n"+
+			"Use Parallel instead of goroutines, and in each function the context that it gets. Then retry the job.", what, busyWith))
+	}
+	if refusal != nil {
+		s.locked(func() { b.isRefused = true })
+	}
+	return b, refusal
+}
+
+func (s *steps) exitError() (err error) {
+	s.locked(func() { err = s.exit })
+	return err
+}
+
+func (b *branch) leave() { b.steps.locked(func() { b.busyWith = "" }) }
+
+// adopt takes over what a branch within b knows, once that has ended.
+func (b *branch) adopt(inner *branch) {
+	b.isWaiting, b.isCancelled = b.isWaiting || inner.isWaiting, b.isCancelled || inner.isCancelled
+	b.isRefused = b.isRefused || inner.isRefused
+	for _, failure := range b.steps.unsaved {
+		if failure.owner == inner {
+			failure.owner = b
+		}
+	}
+}
+
+// Parallel runs the functions side by side, each of which may have steps and waits with the context that it gets. It
+// returns when all have, with their errors joined. A function goes on as soon as its own wait has ended.
+//
+// Use it instead of goroutines, whose order a replay could not repeat. Within the work of a step, those are fine.
+func Parallel(ctx context.Context, functions ...func(ctx context.Context) error) error {
+	b, err := enter(ctx, "Parallel")
+	if err != nil || len(functions) == 0 {
+		if err == nil {
+			b.leave()
+		}
+		return err
+	}
+	defer b.leave()
+	s, test := b.steps, b.steps.lease.host.test
+	branches, ends := make([]*branch, len(functions)), make([]<-chan error, len(functions))
+	left := len(functions)
+	s.locked(func() { s.active += left - 1 })
+	test.yield()
+	for i, function := range functions {
+		branches[i] = &branch{steps: s, parent: b, step: b.step, isCancelled: b.isCancelled}
+		ends[i] = start(func() error {
+			test.resume()
+			defer test.yield()
+			// The last one to end hands its count back to b.
+			defer s.locked(func() {
+				if left--; left > 0 {
+					s.active--
+				}
+			})
+			return function(branches[i].into(ctx))
+		})
+	}
+
+	var errs []error
+	var failure error // Of a branch that has failed for the first time, and that another attempt may repair.
+	for i, ended := range ends {
+		err := <-ended
+		if _, isPanic := err.(*PanicError); isPanic || err == errGoexit && !branches[i].isWaiting {
+			_ = s.refuse(err)
+		}
+		s.locked(func() {
+			if !branches[i].isWaiting && err != nil && !isCancellation(err) && !isSettled(err) {
+				failure = errors.Join(failure, err)
+			}
+			b.adopt(branches[i])
+		})
+		errs = append(errs, err)
+	}
+	test.resume()
+
+	// The handler cannot deal with an error while a branch waits, since that branch would go on in a replay.
+	switch {
+	case b.isWaiting && failure != nil:
+		return s.refuseAs(failure, ErrWaiting)
+	case b.isWaiting:
+		return ErrWaiting
+	}
+	return errors.Join(errs...)
+}
+
+// walk calls visit for each error in a tree, but not for those within one for which it returns false.
+func walk(err error, visit func(error) bool) {
+	if err == nil || !visit(err) {
+		return
+	}
+	switch err := err.(type) {
+	case interface{ Unwrap() error }:
+		walk(err.Unwrap(), visit)
+	case interface{ Unwrap() []error }:
+		for _, inner := range err.Unwrap() {
+			walk(inner, visit)
+		}
+	}
+}
+
+// isCancellation reports whether err is ErrCancelled, and nothing else: not the error of a cleanup that is joined to it.
+func isCancellation(err error) bool {
+	isOnly := errors.Is(err, ErrCancelled)
+	walk(err, func(err error) bool {
+		isOnly = isOnly && errors.Is(err, ErrCancelled)
+		return isOnly
+	})
+	return isOnly
+}
+
+// findFailure returns the first failure of a step within err that passes the test.
+func findFailure(err error, test func(*StepError) bool) (found *StepError) {
+	walk(err, func(err error) bool {
+		if failure, ok := err.(*StepError); ok && found == nil && test(failure) {
+			found = failure
+		}
+		return found == nil
+	})
+	return found
+}
+
+// isSettled reports whether err comes from a step that will not run again.
+func isSettled(err error) bool {
+	return findFailure(err, func(f *StepError) bool { return f.isSaved || f.isLastAttempt }) != nil
+}
+
+// divergence returns the error for a run that goes on elsewhere while it still owes a call. s.mu must be held.
+func (s *steps) divergence(instead string) error {
+	if len(s.owed) == 0 {
+		return nil
+	}
+	return failf("after the failure of step %q, an earlier run went on to %q, but this one to %s\n"+
+		"Branch only on what a saved error keeps, put conditions that steps change inside steps, and guard new or "+
+		"removed steps with HadPassed. Then retry the job.", s.owed[0].failed, s.owed[0].next.String(), instead)
+}
+
+// unfinished returns why the job may not complete yet, if it is in the wrong place. s.mu must be held.
+func (s *steps) unfinished() error {
+	if s.skipped != "" && len(s.owed) == 0 {
+		return failf("step %q has a cancellable context, so the cancellation has skipped it\n"+
+			"Clean up with the handler's own context. Then retry the job.", s.skipped)
+	}
+	return s.divergence("its end")
+}
+
+// checkCompletion comes before the handler completes the job in its own transaction.
+func (s *steps) checkCompletion(ctx context.Context) (err error) {
+	if b := branchOf(ctx); b != nil && b.step != "" && b.transaction != "" {
+		return s.refuse(failf("Complete is inside the transaction of %s", b.transaction))
+	}
+	var misplaced error
+	s.locked(func() {
+		if err = s.refusal; err == nil && (len(s.waits) > 0 || s.mustRequeue) {
+			err = ErrWaiting
+		}
+		misplaced = s.unfinished()
+	})
+	if err == nil && misplaced != nil {
+		return s.refuse(misplaced)
+	}
+	return err
+}
+
+var errHandlerEnded = errors.New("queen: the job's handler has returned")
+
+// conclude returns the outcome of a run whose handler has returned err. The outcome "waiting" needs no report.
+func (s *steps) conclude(err error) (outcome report) {
+	// The methods of an error are the application's code, and may get a nil pointer.
+	if panicked := safely(func() error { outcome = s.outcomeAfter(err); return nil }); panicked != nil {
+		return outcomeFor(cmp.Or(err, panicked))
+	}
+	if s.ctx.Err() != nil {
+		return outcomeOfInterruption(s.ctx)
+	}
+	return outcome
+}
+
+func (s *steps) outcomeAfter(err error) report {
+	s.mu.Lock()
+	s.refusal = errHandlerEnded
+	isSuspended := s.exit == nil && (len(s.waits) > 0 || s.mustRequeue)
+	err = s.overrule(err)
+	hasSaved := s.hasSaved
+	s.mu.Unlock()
+
+	switch test := s.lease.host.test; {
+	case isSuspended:
+		return s.giveBack()
+	case err == nil && hasSaved && test != nil && test.replays && !s.lease.mayBeCompleted.Load():
+		s.mustRequeue = true
+		return s.giveBack()
+	case err == nil:
+		s.warnOfSkippedWait()
+	case outcomeOf(err) != "fail":
+		// The job will run again, but a step that has had its last attempt must not.
+		exhausted := func(f *StepError) bool {
+			return slices.ContainsFunc(s.unsaved, func(g *StepError) bool { return g.isLastAttempt && g.Step == f.Step })
+		}
+		_ = s.saveFailures(exhausted, nil, position{})
+	}
+	return outcomeFor(err)
+}
+
+// overrule returns the error that counts in place of the handler's. s.mu must be held.
+func (s *steps) overrule(err error) error {
+	if s.exit != nil {
+		return s.exit
+	}
+	if s.root.busyWith != "" {
+		return failf("the handler has returned during %s; use Parallel instead of goroutines", s.root.busyWith)
+	}
+	if s.isCancelled && isCancellation(err) {
+		// The server knows of the cancellation, and ends the job accordingly, unless its cleanup has failed.
+		i := slices.IndexFunc(s.unsaved, func(f *StepError) bool { return f.isCleanup })
+		if err = nil; i >= 0 {
+			err = s.unsaved[i]
+		}
+	}
+	if err == nil {
+		return s.unfinished()
+	}
+	if outcomeOf(err) != "retry" {
+		return err
+	}
+	if saved := findFailure(err, func(f *StepError) bool { return f.isSaved }); saved != nil {
+		return failf("step %q has failed, and each retry would replay that: %w; to run it again, use queen dead %s %s "+
+			"--retry --forget %s, or queen.forget_failure", saved.Step, saved.Err, s.lease.Queue, s.lease.ID, saved.Step)
+	}
+	// A retry that the handler asks for is its own choice.
+	if _, isChosen := err.(*chosen); !isChosen && isSettled(err) {
+		return Fail(err)
+	}
+	return err
+}
+
+// giveBack begins the waits. If one has ended meanwhile, the job runs again at once.
+func (s *steps) giveBack() report {
+	err := s.saveFailures(func(*StepError) bool { return true }, nil, position{})
+	if err == nil && !s.mustRequeue {
+		first := s.waits[0]
+		s.lease.mayBeCompleted.Store(true)
+		var ended savedStep
+		if ended, err = s.ask(first.Step, first.Timeout, stepQuery{waitTerms: first.waitTerms, Wait: true, Also: s.waits[1:]}); ended.Outcome == "waiting" {
+			return report{Outcome: "waiting"}
+		}
+	}
+	// A call that was repeated finds the lease lost if its first try has begun the waits.
+	if err != nil {
+		return outcomeFor(err)
+	}
+	return report{Outcome: "requeue"}
+}
+
+func (s *steps) warnOfSkippedWait() {
+	if !s.lease.HasSteps || s.lease.mayBeCompleted.Load() && s.uses == nil || s.loadSteps() != nil {
+		return
+	}
+	// No handler must read its needs.
+	if waker := s.loaded.WokenBy; waker != nil && waker.Step != "needs" && !s.called[*waker] {
+		s.lease.host.log.Warn("a job completed without coming back to its wait; a handler runs again from its start, "+
+			"so put the checks before a wait into steps", s.lease.attrs("wait", waker.Step)...)
+	}
+}

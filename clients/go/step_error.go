@@ -1,0 +1,182 @@
+package queen
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"reflect"
+	"strings"
+	"time"
+)
+
+// StepError is the failure of a step's work. If the handler returns it, the job is retried as usual. If the handler
+// goes on to another step or wait, the failure is saved, and each replay gets a copy instead of running the step.
+//
+// With a copy, [errors.Is] finds errors of the same type and text, and [errors.As] those of the same concrete type,
+// with their exported fields. So branch on nothing else, such as an unexported field or an interface.
+type StepError struct {
+	Step string
+	Err  error
+
+	number int // Which failure of the step it is, from 1.
+	copy   errorCopy
+	// It has happened in origin, and has come as far as owner.
+	origin, owner                                     *branch
+	hasOwnAttempts, isLastAttempt, isCleanup, isSaved bool
+}
+
+func (e *StepError) Error() string { return fmt.Sprintf("step %q: %v", e.Step, e.Err) }
+func (e *StepError) Unwrap() error { return e.Err }
+
+// errorCopy is a failure as it is saved.
+type errorCopy struct {
+	// Line is for people. The other libraries have it, too.
+	Line  string      `json:"error"`
+	Chain []errorPart `json:"go,omitempty"`
+}
+
+// errorPart is one error of the tree.
+type errorPart struct {
+	Type string `json:"type"`
+	Text string `json:"text"`
+	// Fields are named by their paths, such as ".Response.StatusCode". An error that is no struct has the empty path.
+	Fields map[string]json.RawMessage `json:"fields,omitempty"`
+}
+
+// aliases are what errors of the standard library match by a method Is, which a copy lacks.
+var aliases = []error{
+	context.Canceled, context.DeadlineExceeded, os.ErrDeadlineExceeded, sql.ErrNoRows, errors.ErrUnsupported,
+	fs.ErrNotExist, fs.ErrExist, fs.ErrPermission,
+}
+
+// secretTypes may hold credentials.
+var secretTypes = map[reflect.Type]bool{
+	reflect.TypeFor[http.Request](): true, reflect.TypeFor[http.Header](): true,
+	reflect.TypeFor[url.URL](): true, reflect.TypeFor[url.Values](): true,
+}
+
+func typeName(t reflect.Type) string {
+	if t.Kind() == reflect.Pointer {
+		return "*" + typeName(t.Elem())
+	}
+	return t.PkgPath() + "." + t.Name()
+}
+
+func partOf(err error) errorPart {
+	return errorPart{Type: typeName(reflect.TypeOf(err)), Text: strings.ToValidUTF8(describe(err), "\uFFFD")}
+}
+
+func copyError(err error) errorCopy {
+	line, _, _ := strings.Cut(describe(err), "\n")
+	saved := errorCopy{Line: line}
+	// The methods of an error are the application's code. After a panic, the copy has what came before.
+	_ = safely(func() error {
+		walk(err, func(err error) bool {
+			if _, isOwn := err.(*chosen); !isOwn {
+				part := partOf(err)
+				part.Fields = map[string]json.RawMessage{}
+				copyFields(reflect.ValueOf(err), "", part.Fields)
+				saved.Chain = append(saved.Chain, part)
+			}
+			return len(saved.Chain) < 100
+		})
+		for _, alias := range aliases {
+			if errors.Is(err, alias) {
+				saved.Chain = append(saved.Chain, partOf(alias))
+			}
+		}
+		return nil
+	})
+	return saved
+}
+
+func copyFields(value reflect.Value, path string, fields map[string]json.RawMessage) {
+	value = reflect.Indirect(value)
+	switch {
+	case !value.IsValid() || secretTypes[value.Type()] || value.Kind() == reflect.Interface || len(fields) >= 100:
+	case value.Kind() == reflect.Struct && value.Type() != reflect.TypeFor[time.Time]():
+		for field, inner := range value.Fields() {
+			isVisible := field.IsExported() || field.Anonymous && inner.Kind() == reflect.Struct
+			if isVisible && field.Tag.Get("json") != "-" && strings.Count(path, ".") < 3 {
+				copyFields(inner, path+"."+field.Name, fields)
+			}
+		}
+	case !value.IsZero() || value.CanAddr() && path != "" && value.Kind() <= reflect.Float64:
+		if encoded, err := json.Marshal(value.Interface()); err == nil && len(encoded) <= 16_000 && !strings.Contains(string(encoded), `\u0000`) {
+			fields[path] = encoded
+		}
+	}
+}
+
+func (c errorCopy) restore() error {
+	if len(c.Chain) == 0 {
+		return errors.New(c.Line)
+	}
+	return &replayedError{c.Chain}
+}
+
+// replayedError stands for a tree of errors whose types this process knows only when somebody asks for one.
+type replayedError struct{ chain []errorPart }
+
+func (e *replayedError) Error() string { return e.chain[0].Text }
+
+func (e *replayedError) Is(target error) bool {
+	wanted := partOf(target)
+	for _, part := range e.chain {
+		if part.Type == wanted.Type && part.Text == wanted.Text {
+			return true
+		}
+	}
+	return false
+}
+
+func (e *replayedError) As(target any) bool {
+	value := reflect.ValueOf(target).Elem()
+	for i, part := range e.chain {
+		if part.Type != typeName(value.Type()) {
+			continue
+		}
+		value.SetZero()
+		for path, encoded := range part.Fields {
+			if field := fieldAt(value, path); field.CanSet() {
+				_ = unmarshal(encoded, field.Addr().Interface())
+			}
+		}
+		// Its methods may rely on the error that it wraps.
+		if restored := fieldAt(value, ""); restored.Kind() == reflect.Struct && i+1 < len(e.chain) {
+			for field, inner := range restored.Fields() {
+				if field.Type == reflect.TypeFor[error]() && inner.CanSet() {
+					inner.Set(reflect.ValueOf(&replayedError{e.chain[i+1:]}))
+				}
+			}
+		}
+		return true
+	}
+	return false
+}
+
+// fieldAt follows a path, and allocates the pointers on it. It returns the zero Value if the type has no such field.
+func fieldAt(value reflect.Value, path string) reflect.Value {
+	if value.Kind() == reflect.Pointer && value.CanSet() {
+		if value.IsNil() {
+			value.Set(reflect.New(value.Type().Elem()))
+		}
+		value = value.Elem()
+	}
+	if path == "" {
+		return value
+	}
+	name, _, _ := strings.Cut(path[1:], ".")
+	if value.Kind() == reflect.Struct {
+		if field, ok := value.Type().FieldByName(name); ok && len(field.Index) == 1 {
+			return fieldAt(value.Field(field.Index[0]), path[1+len(name):])
+		}
+	}
+	return reflect.Value{}
+}
