@@ -32,6 +32,7 @@ while read -r file; do
 		test/soak/*.py) chosen[suites]+=" soak" ;;
 		test/cli/*_test.*) chosen[program]+=" ${name%_test}" ;;
 		clients/node/test/*.test.js) chosen[node]+=" ${name%.test}" ;;
+		clients/go/*_test.go) chosen[go]+=" $(sed -nE 's/^func ((Test|Example)\w*)\(.*/\1/p' "$file" | xargs)" ;;
 		clients/ruby/test/app/*) ;;
 		clients/ruby/test/*_test.rb) chosen[ruby]+=" ${name%_test}" ;;
 		clients/python/tests/celery_broker/test_*.py) chosen[celery]+=" $name.py" ;;

@@ -36,7 +36,7 @@ mkdir -p build
 [ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian cross release || true
 
 of_servers="build symbols regress regress_hotlist isolation isolation_hotlist tap tap_more tap_long cli docs docs_pooled client_python conformance exports soak"
-of_systems="build unit cli_more pages monitoring conformance_more client_python_more client_celery client_django client_node client_ruby"
+of_systems="build unit cli_more pages monitoring conformance_more client_python_more client_celery client_django client_node client_ruby client_go"
 
 on_version() { env CLI_SANITIZE=no QUEEN_DUMPS=build/versions/dumps SUITES="$2" tools/versions.sh "$1"; }
 with_assertions() { QUEEN_FRESH_SESSIONS=1 SUITES="build $*" tools/check_assert.sh; }

@@ -59,7 +59,7 @@ verdict "all files name the version of queen.control" "$(
 	has debian/changelog "queen ($version."
 	has docs/reference/README.md "of queen, version $version."
 	has docs/reference/installation.md "queen_$version."
-	for f in package.json clients/node/package.json clients/python/{pyproject.toml,src/pg_queen/_version.py} clients/ruby/lib/queen/version.rb; do
+	for f in package.json clients/node/package.json clients/python/{pyproject.toml,src/pg_queen/_version.py} clients/ruby/lib/queen/version.rb clients/go/doc.go; do
 		has "$f" "\"$version."
 	done
 	for f in docs/reference/node.md clients/node/README.md; do has "$f" "pg-queen-$version."; done

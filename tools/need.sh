@@ -13,6 +13,7 @@
 #   site         MkDocs with the theme Material
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/guide/other-frameworks.md
 #   gem          Ruby, Rails, Bundler and RuboCop, for clients/ruby
+#   go           the newest Go (tools/need_go.sh), and a compiler for its race detector
 #   python       build + what the tests of clients/python use: its drivers, pytest, and the tools that build a package
 #   celery       build + Celery, and what its tests use
 #   bench-core   compiler, Google Benchmark
@@ -32,7 +33,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|site|examples|python|celery|gem|bench-core|server-sources|versions|cross|release|lintian|promtool|network …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|site|examples|python|celery|gem|go|bench-core|server-sources|versions|cross|release|lintian|promtool|network …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -51,11 +52,12 @@ for set in "$@"; do
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
 		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}" network plperl) ;;
-		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy network pgq3 npm psycopg3 celery redis railties) ;;
+		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy network pgq3 npm psycopg3 celery redis railties go) ;;
 		demo | soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		site) parts+=(mkdocs-material) ;;
-		examples) parts+=(ruby php go java laravel spring) ;;
+		examples) parts+=(ruby php java laravel spring) ;;
+		go) parts+=(compiler git go) ;;
 		gem) parts+=(railties fugit rubocop bundler git) ;;
 		python) parts+=("${build[@]}" psycopg2 psycopg3 python-tests python-packaging git) ;;
 		celery) parts+=("${build[@]}" psycopg2 psycopg3 python-tests celery redis) ;;
@@ -161,7 +163,8 @@ works() {
 		python-packaging) /usr/bin/python3 -I -c 'import setuptools, build.env, ensurepip, pip, wheel' ;;
 		flake8 | mypy) /usr/bin/python3 -I -m "$1" --version ;;
 		node-pg) PATH=/usr/bin:$PATH NODE_PATH=$unpacked/share/nodejs node -e 'require("pg")' ;;
-		php | go | java) /usr/bin/python3 -B test/conformance/run.py --has "$1" ;;
+		go) "$CACHE/go/usr/bin/go" version ;;
+		php | java) /usr/bin/python3 -B test/conformance/run.py --has "$1" ;;
 		ruby) /usr/bin/ruby -rpg -e "" ;;
 		railties) /usr/bin/ruby -e '%w[railties activerecord actionmailer pg].each { Gem::Specification.find_by_name(_1) }' ;;
 		fugit) /usr/bin/ruby -e 'gem "fugit"' || ! grep -q bookworm /etc/os-release ;; # Debian 13 lacks it
@@ -280,7 +283,7 @@ for part in "${missing[@]}"; do
 		flake8) packages+=(python3-flake8) ;;
 		ruby) packages+=(ruby ruby-pg) ;;
 		php) packages+=(php-cli php-pgsql php-curl) ;;
-		go) slowly "unpacking Go and pgx 5" "$TOP/tools/need_go.sh" || say "need.sh: pgx 5 cannot be had ($(tail -n 1 "$log")); the examples in Go are skipped" ;;
+		go) slowly "unpacking Go" "$TOP/tools/need_go.sh" || say "need.sh: Go cannot be had ($(tail -n 1 "$log")); the tests in Go are skipped" ;;
 		java) packages+=(default-jdk-headless libpostgresql-jdbc-java) ;;
 		railties) packages+=(ruby ruby-railties ruby-activerecord ruby-actionmailer ruby-pg) ;;
 		fugit) packages+=(ruby-fugit) ;;

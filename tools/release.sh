@@ -41,6 +41,7 @@ step "the workflow" "$conda/bin/actionlint" .github/workflows/release.yml
 step "the wheel" pack_python
 step "the gem" pack_ruby
 step "the npm archive" pack_node
+step "the library for Go" pack_go
 for major in "${majors[@]}"; do
 	step "the extensions for PostgreSQL $major" build_extension "$major"
 	step "their packages" pack_extension "$major"

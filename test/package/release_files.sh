@@ -31,7 +31,7 @@ same() { diff -r "$work"/{tar/"$1",deb/"$2"} && diff -r "$work"/{tar/"$1",rpm/"$
 requires_plain_libraries() { rpm -q --requires -p "$1" >"$work/requires" && grep libpq "$work/requires" && ! grep '\.so[.0-9]*([^G)]' "$work/requires"; }
 
 check "SHA256SUMS has the sum of each file" diff SHA256SUMS <(find . -type f ! -name SHA256SUMS -printf '%f\n' | LC_ALL=C sort | xargs sha256sum)
-check "the three libraries are there" ls pg_queen-*.whl activejob-queen-*.gem pg-queen-*.tgz
+check "the four libraries are there" ls pg_queen-*.whl activejob-queen-*.gem pg-queen-*.tgz queen-go-*.tar.gz
 for deb in postgresql-*-queen_*.deb; do
 	major=${deb#postgresql-} major=${major%%-*}
 	check "$major: archive, .deb and .rpm unpack" unpack queen-*-pg"$major"-*.tar.gz "$deb" queen_"$major"-*.rpm

@@ -16,7 +16,7 @@ define unit               quick gtest   test       "the parts that need no serve
 define lint               more  lines   lint       "rules of the sources' text"
 define python             more  lines   lint       "linter and type checker of the Python files"
 define javascript         more  lines   npm        "linter of the pages' script and tests"
-define clients_lint       more  lines   gem,npm    "linters and type checkers of the libraries, and of the guide's code"
+define clients_lint       more  lines   gem,npm,go "linters and type checkers of the libraries, and of the guide's code"
 define site               more  lines   site,browser "the manual as a site, in Chromium"
 define symbols            more  lines   build      "what the library exports and needs"
 define clang              more  lines   sanitizers "the extension built by clang++, file by file"
@@ -27,7 +27,7 @@ define fuzz               long  lines   sanitizers "the reader of segments, fed 
 define tidy               long  lines   lint       "clang-tidy"
 
 # They start in this order: the longest come first, so that none of them is left alone at the end.
-servers=yes libraries=test,python,celery,gem,npm
+servers=yes libraries=test,python,celery,gem,npm,go
 define mixed_hour         long  lines   test       "an hour of mixed load on stock settings, with pgaudit, a standby, parallel reports and dumps"
 define conformance_all    long  lines   $libraries,examples "all workers in all scenarios"
 define conformance_pooled long  lines   $libraries,examples "the same, through a pooler"
@@ -42,6 +42,7 @@ define clients_oldest     long  lines   $libraries "the libraries with the oldes
 define client_celery      more  lines   $libraries "the transport for Celery"
 define client_node        more  lines   test,npm   "the library for Node"
 define client_ruby        more  lines   test,gem   "the gem for Rails"
+define client_go          more  lines   test,go    "the library for Go"
 define client_django      more  lines   test,python "the backend for Django's tasks"
 define client_python_more more  lines   test,python "the other tests of the library for Python, also in a cluster"
 define released_guide     long  lines   $libraries,examples "the examples of the last release's README and guide"
@@ -169,11 +170,12 @@ suite_client_celery() { clients test celery; }
 suite_client_django() { clients test django; }
 suite_client_node() { clients test node; }
 suite_client_ruby() { clients test ruby; }
+suite_client_go() { clients test go; }
 suite_client_codecs() { clients test codecs; }
-suite_clients_oldest() { clients test-newest python || true; clients test-oldest python celery django node ruby; }
-suite_clients_package() { clients package python celery django node ruby; }
+suite_clients_oldest() { clients test-newest python || true; clients test-oldest python celery django node ruby go; }
+suite_clients_package() { clients package python celery django node ruby go; }
 suite_clients_lint() {
-	for library in python node ruby; do "test/clients/$library.sh" lint || failed=1; done
+	for library in python node ruby go; do "test/clients/$library.sh" lint || failed=1; done
 	test/conformance/lint.sh || failed=1
 	test/docs/types.sh || failed=1
 	return "$failed"

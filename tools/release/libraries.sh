@@ -1,4 +1,4 @@
-# libraries.sh: the packages of clients/, each checked by its ecosystem's tool; to be sourced by tools/release.sh.
+# libraries.sh: the packages of clients/, each checked by its ecosystem's tool, if it has one; to be sourced by tools/release.sh.
 # shellcheck shell=bash disable=SC2154,SC2164 # the files of this folder share their variables, and "set -e"
 
 # enter_library NAME: a copy without what git ignores, since the tools write there and pack what they find
@@ -28,4 +28,11 @@ pack_node() (
 	ln -s "$TOP/build/npm/node_modules" .
 	npm pack --pack-destination "$out"
 	"$TOP/build/npm-release/node_modules/.bin/publint" run --strict "$out/pg-queen-$version.tgz"
+)
+
+# Go has no format for a module outside a registry, so this is the folder itself, for a line "replace" in go.mod.
+pack_go() (
+	enter_library go
+	mkdir ../archive && cp -r . "../archive/queen-go-$version"
+	make_archive ../archive "$out/queen-go-$version.tar.gz"
 )
