@@ -53,6 +53,8 @@ class Project:
             self.install_command(program.name, RUBY, program)
         if suite in ("node", "codecs"):
             self.install_node()
+        if suite in ("go", "codecs"):
+            self.install_go()
 
     @property
     def env(self) -> dict[str, str]:
@@ -87,6 +89,15 @@ class Project:
         for name, program in ({package.name: programs} if isinstance(programs, str) else programs).items():
             self.install_command(name, NODE, package / program)
         (modules / ".bin").symlink_to(self.bin)  # for npx
+
+    def install_go(self) -> None:
+        programs = subprocess.check_output([TOP / "tools/need_go.sh"], text=True).strip()
+        # With the flag of the other tests, they share their compiled packages.
+        self.variables |= {"PATH": f"{programs}:{self.variables['PATH']}", "GOFLAGS": "-race -buildvcs=false"}
+        shutil.copy(CLIENTS / "go/go.sum", self.dir)
+        shutil.copy(CLIENTS / "go/go.mod", self.dir)
+        self.run(["go", "mod", "edit", "-module=shop", "-require=pg-queen.internal/queen@v0.0.0",
+                  f"-replace=pg-queen.internal/queen={CLIENTS}/go"]).check_returncode()
 
     def write(self, block: Block) -> None:
         file = self.dir / block.path
