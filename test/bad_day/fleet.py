@@ -19,7 +19,7 @@ from trial import NAME, Failure, Trial
 from versions import CURRENT, Version
 
 RESTART_DELAY = 5
-WITH_FLOWS = ("python", "django", "node", "activejob", "activejob_13")  # the others take a flow for a plain job
+WITH_FLOWS = ("python", "django", "node", "activejob", "activejob_13", "go")  # to the others, a flow is a plain job
 HELD_JOBS = """SELECT coalesce(message::text, encode(payload, 'escape')),
         extract(epoch FROM statement_timestamp() - job.started_at)::float8
     FROM queen.pg_stat_queen_app_workers worker, jsonb_array_elements(holds) hold,

@@ -26,7 +26,7 @@ from upgrade import Package, deploy_current, update_extension  # noqa: E402
 from verdict import judge  # noqa: E402
 from versions import CURRENT, RELEASED  # noqa: E402
 
-USUAL = [*SHIPPED, "go", "java", "php"]
+USUAL = [*SHIPPED, "java", "php"]
 LENGTH, UPGRADE_LENGTH, SHORT_LENGTH = 700, 240, 120   # seconds in which jobs arrive
 CALM = 25       # between two events of a whole day
 STANDSTILL = 360    # the jobs of a worker that dies unnoticed come back after five minutes
@@ -142,8 +142,8 @@ def main() -> None:
         print("ok an upgrade under the released workers # SKIP not available: a server that can be copied")
         return
     usual = USUAL if version is CURRENT and not arguments.short else SHIPPED
-    if arguments.upgrade:   # the upgrade's steps stop the workers of Rails first
-        usual = [name for name in usual if name != "activejob"]
+    if arguments.upgrade:   # the upgrade's steps stop the workers of Rails first, and the release has no library for Go
+        usual = [name for name in usual if name not in ("activejob", "go")]
     if not (subjects := available(arguments.subjects or usual)):
         return
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted"))

@@ -3,8 +3,9 @@
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
-workers=(cli/src/worker clients/python/src/pg_queen/{_worker,celery} clients/node/src/worker clients/ruby/lib/queen/worker* examples/{go,java,php})
-libraries=(cli/src/worker clients/{python/src,node/src,ruby/lib} examples/{go,java,php})
+workers=(cli/src/worker clients/python/src/pg_queen/{_worker,celery} clients/node/src/worker clients/ruby/lib/queen/worker* examples/{java,php}
+	clients/go/{loop,holding,lease,protocol,worker}.go)
+libraries=(cli/src/worker clients/{python/src,node/src,ruby/lib} clients/go examples/{java,php})
 
 # absent WHAT PATTERN PATH…: a path that has moved is a finding, too
 absent() { verdict "$1" "$(grep -rnIE -- "$2" "${@:3}" 2>&1 || true)"; }

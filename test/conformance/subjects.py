@@ -13,7 +13,7 @@ from versions import CURRENT, Version, need, once, scratch_directory
 PROGRAMS = f"{TOP}/test/conformance/programs"
 DEBIAN_PYTHON = "/usr/bin/python3"
 
-PLAIN_SQL, RAILS, NODE = ("go", "java", "php"), ("activejob", "activejob_13"), ("node", "node_batch")
+PLAIN_SQL, RAILS, NODE = ("java", "php"), ("activejob", "activejob_13"), ("node", "node_batch")
 GREENLETS = ("celery_gevent", "celery_eventlet")
 CELERY = ("celery", "celery_prefork", "celery_threads", "celery_solo", *GREENLETS)
 PYTHON = ("python", "asyncio", "python_batch", "django")
@@ -27,21 +27,22 @@ LACKS = {
     "own handlers": dict.fromkeys(("program", *PLAIN_SQL), "the application's code runs behind a URL"),
     "retry defaults": dict.fromkeys(CELERY, "a task's own options decide on its retries"),
     "the queue's retries": dict.fromkeys(CELERY, "only Celery retries a task that has raised"),
-    "a framework's retries": dict.fromkeys(("program", *PYTHON, *NODE, *PLAIN_SQL), "all its retries are queen's"),
+    "a framework's retries": dict.fromkeys(("program", *PYTHON, *NODE, "go", *PLAIN_SQL), "all its retries are queen's"),
     "sending": dict.fromkeys(("program", *PYTHON, *NODE, *RAILS, *PLAIN_SQL),
                              "it has no chains, and handlers send on the application's connections"),
     "cron rules": dict.fromkeys(("program", *PLAIN_SQL), "rules are declared apart from the worker")
     | dict.fromkeys(CELERY, "Celery has beat"),
     "a separate broker": dict.fromkeys(("program", *PLAIN_SQL), "it sends in SQL, whose transaction has one database")
-    | dict.fromkeys(NODE, "it sends on the connection that it is given, and watches no other"),
+    | dict.fromkeys((*NODE, "go"), "it sends on the connection that it is given, and watches no other"),
     "one broker connection": dict.fromkeys(GREENLETS, "under this pool, Celery opens another for its remote control"),
     "a blocked log": dict.fromkeys(GREENLETS, "a write that blocks stops all greenlets, as any blocking code does"),
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
     "ending work early": dict.fromkeys(("celery_threads", "celery_solo"), "this pool of Celery's waits for its tasks"),
     "a witness": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker")
-    | {"program": "no handler can keep it from calling"},
-    "blocking handlers": dict.fromkeys(("program", "celery", "celery_prefork"), "they run in other processes"),
+    | dict.fromkeys(("program", "go"), "no handler can keep it from calling"),
+    "blocking handlers": dict.fromkeys(("program", "celery", "celery_prefork"), "they run in other processes")
+    | {"go": "its runtime preempts them"},
     "a version check": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "being quiet": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "health checks": {},
@@ -236,24 +237,24 @@ class CondaCelery(Celery):
 
 
 class Go(Subject):
-    in_debian = False   # pgx 5 is only in unstable
-    root = f"{TOP}/build/go"    # see tools/need_go.sh
+    in_debian = False   # its Go is too old
+    variables = {"GORACE": "halt_on_error=1 atexit_sleep_ms=0"}     # a data race ends the process, with status 66
 
     def missing(self) -> str | None:
-        return None if os.access(f"{self.root}/usr/bin/go", os.X_OK) else "Go with pgx 5"
+        return None if succeeds(f"{TOP}/tools/need_go.sh") else "Go"
 
     @once
-    def build(self, version: Version) -> str:
-        """Debian's packages of Go libraries are found in GOPATH mode."""
-        program = f"{scratch_directory()}/worker"
-        subprocess.run([f"{self.root}/usr/bin/go", "build", "-o", program, "."],
-                       cwd=f"{version.tree()}/examples/go", check=True,
-                       env={**os.environ, "GO111MODULE": "off", "CGO_ENABLED": "0", "GOFLAGS": "-buildvcs=false",
-                            "GOPATH": f"{self.root}/usr/share/gocode", "GOCACHE": f"{self.root}/cache"})
+    def build(self) -> str:
+        program = f"{scratch_directory()}/go_app"
+        subprocess.run([f"{need('go')}/go", "build", "-race", "-buildvcs=false", "-o", program, "."],
+                       cwd=f"{PROGRAMS}/go_app", check=True)
         return program
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return [self.build(settings.version), *settings.work_queues], {}
+        return [self.build()], self.variables
+
+    def producer(self, version: Version) -> Start:
+        return [self.build(), "produce"], self.variables
 
 
 class Java(Subject):
@@ -299,7 +300,7 @@ class Command(Subject):
         return [os.path.abspath(word) if word.startswith("./") else word for word in shlex.split(self.title)], {}
 
 
-SHIPPED = ["program", "python", "django", "celery", "node", "activejob"]
+SHIPPED = ["program", "python", "django", "celery", "node", "activejob", "go"]
 SUBJECTS = {subject.name: subject for subject in (
     Program("program", "queen work"),
     Python("python", "Python, threads", "python_threads"),

@@ -35,7 +35,8 @@ def blocked(t: Trial) -> None:
     t.work_on(2)
     t.lease_as_by_default()
     names = t.begin("bystander") + t.occupy("jobs-blocking-once")
-    with t.workers[0].frozen() if t.lacks("own handlers") else contextlib.nullcontext():
+    # where no handler can block the worker, the harness does
+    with t.workers[0].frozen() if t.lacks("own handlers") or t.lacks("a witness") else contextlib.nullcontext():
         t.send(arrivals := [f"jobs-meanwhile-{n}-once" for n in range(3)])
         outlast_lease(t, names)
     t.finish_once(names + arrivals, "code that blocks the whole worker for longer than a lease repeats nothing")
