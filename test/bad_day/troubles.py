@@ -121,7 +121,7 @@ def blocked(t: Trial) -> None:
         busy = t.add_worker(UNTUNED._replace(port=pooler.port))
         names = t.occupy("jobs-bystander", "jobs-blocking-once")
         t.add_worker(UNTUNED._replace(port=pooler.port))
-        with busy.frozen() if t.lacks("own handlers") else contextlib.nullcontext():
+        with busy.frozen() if t.lacks("own handlers") or t.lacks("a witness") else contextlib.nullcontext():
             t.let_pass(OUTAGE)
         t.finish_once(names, f"a handler that blocks a pooled worker for {OUTAGE} s repeats and buries nothing")
 

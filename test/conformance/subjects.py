@@ -12,6 +12,7 @@ from versions import CURRENT, Version, need, once, scratch_directory
 
 PROGRAMS = f"{TOP}/test/conformance/programs"
 DEBIAN_PYTHON = "/usr/bin/python3"
+GO_VARIABLES = {"GORACE": "halt_on_error=1 atexit_sleep_ms=0"}  # a data race ends the process, with status 66
 
 PLAIN_SQL, RAILS, NODE = ("java", "php"), ("activejob", "activejob_13"), ("node", "node_batch")
 GREENLETS = ("celery_gevent", "celery_eventlet")
@@ -236,25 +237,25 @@ class CondaCelery(Celery):
         return None if shutil.which("micromamba") else "micromamba"
 
 
+@once
+def go_program(directory: str) -> str:
+    program = f"{scratch_directory()}/{os.path.basename(directory)}"
+    subprocess.run([f"{need('go')}/go", "build", "-race", "-buildvcs=false", "-o", program, "."],
+                   cwd=directory, check=True)
+    return program
+
+
 class Go(Subject):
     in_debian = False   # its Go is too old
-    variables = {"GORACE": "halt_on_error=1 atexit_sleep_ms=0"}     # a data race ends the process, with status 66
 
     def missing(self) -> str | None:
         return None if succeeds(f"{TOP}/tools/need_go.sh") else "Go"
 
-    @once
-    def build(self) -> str:
-        program = f"{scratch_directory()}/go_app"
-        subprocess.run([f"{need('go')}/go", "build", "-race", "-buildvcs=false", "-o", program, "."],
-                       cwd=f"{PROGRAMS}/go_app", check=True)
-        return program
-
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return [self.build()], self.variables
+        return [go_program(f"{PROGRAMS}/go_app")], GO_VARIABLES
 
     def producer(self, version: Version) -> Start:
-        return [self.build(), "produce"], self.variables
+        return [go_program(f"{PROGRAMS}/go_app"), "produce"], GO_VARIABLES
 
 
 class Java(Subject):
