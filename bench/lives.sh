@@ -7,6 +7,8 @@
 #   RATE=20                working_jobs: jobs a second
 #   AGE=5, SECONDS_EACH=5  retention: for how many seconds events are kept, and a round lasts
 #   SECONDS_EACH=3         worker_costs: how long a turn of a stream lasts; backlogs grow with it. All rows take about 6 minutes
+#   SECONDS_EACH=15        river: the same. Its ROWS are single, backlog and defaults, and take under 5 minutes together
+#   IN_TRANSACTION=1       river: each single job is sent in a transaction of the caller's
 #   PARTS=regex            handlers: only these of cost, latency, idle and memory; flows: of children, steps, size, snapshot and latency;
 #                          steps: of cost and calls; results: of backlog, chord and get
 #   PGMQ=dir               pgmq's sources. Without them, pgmq is left out
@@ -46,6 +48,14 @@ use_node() {
 	done
 }
 
+use_river() {
+	local go
+	go=$("$top/tools/need_go.sh")/go
+	export RIVER_BENCH=$dir/river
+	GOFLAGS=-buildvcs=false "$go" -C "$top/bench/river" build -o "$RIVER_BENCH" # never with a caller's -race
+	versions+=", $("$go" env GOVERSION), River $("$go" -C "$top/bench/river" list -m -f '{{.Version}}' github.com/riverqueue/river)"
+}
+
 celery_version() { "$python" -Ic 'import celery; print("Celery", celery.__version__)'; }
 rails_version() { "$RUBY" -r rails/version -e 'puts "Rails #{Rails.version}"'; }
 redis_version() { redis-cli --version | sed 's/redis-cli/Redis/'; }
@@ -65,6 +75,7 @@ case ${1:-} in
 		versions+=", $(redis_version)"
 		;;&
 	working_jobs) versions+=", $("$python" --version), $(celery_version)" ;;
+	river) use_river ;;
 	celery | results) versions+=", $(celery_version), $(redis_version)" ;;
 	libraries) versions+=", $("$python" --version), $(rails_version)" ;;
 	handlers | steps) versions+=", $("$python" --version), psycopg $("$python" -Ic 'import psycopg as p; print(p.__version__, f"({p.pq.__impl__})")')" ;;

@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")"
 [ "$(stat -f -c %T "${TMPDIR:-/tmp}")" != tmpfs ] || printf '**%s is in memory, so no commit below is durable.** Name a disk in TMPDIR.\n\n' "${TMPDIR:-/tmp}"
 
-lives="worker_costs working_jobs single_jobs backlog celery results libraries payloads events retention held_snapshot handlers flows steps"
+lives="worker_costs working_jobs single_jobs backlog river celery results libraries payloads events retention held_snapshot handlers flows steps"
 all="lives hotlist wake idle idle_partitions databases space history timers workqueue finished dead jobs job_types stored_history failing_type keys limits rights browse
 	retries capture projection listing send export memory state pages worker idle_workers release founding cluster idle_proxy cluster_faults"
 if [ -n "${PGMQ:-}" ]; then all+=" speed peers"; else all+=" push"; fi
@@ -24,6 +24,7 @@ for bench in $chosen; do
 		working_jobs) printf '## Jobs that take 100 ms\n\n' ;;
 		single_jobs) printf '## Single jobs from Node\n\n' ;;
 		backlog) printf '## A backlog of jobs\n\n' ;;
+		river) printf '## Go against River, on stock settings\n\n' ;;
 		celery) printf '## Celery\n\n' ;;
 		results) printf '## Results of Celery\n\n' ;;
 		libraries) printf '## Python and Active Job\n\n' ;;

@@ -2,8 +2,8 @@
 import signal
 import sys
 
-from . import (events, flows, handlers, held_snapshot, keeper, libraries, payloads, results, steps, worker_costs,
-               working_jobs)
+from . import (events, flows, handlers, held_snapshot, keeper, libraries, payloads, results, river, steps,
+               worker_costs, working_jobs)
 from .servers import Failure
 
 BENCHMARKS = {
@@ -11,6 +11,7 @@ BENCHMARKS = {
     "working_jobs": working_jobs.run,
     "single_jobs": libraries.single_jobs,
     "backlog": libraries.backlog,
+    "river": river.run,
     "celery": libraries.celery,
     "results": results.run,
     "libraries": libraries.python_and_ruby,

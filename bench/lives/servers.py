@@ -76,7 +76,7 @@ def spawn(stack: ExitStack, *command: str, **options: Any) -> "subprocess.Popen[
 
 
 class Postgres:
-    SETTINGS = (
+    SETTINGS: tuple[str, ...] = (
         "listen_addresses = ''", "port = 5432", "shared_buffers = 1GB", "max_wal_size = 8GB", "jit = off",
         # These would hit random turns. Each turn ends with a vacuum instead.
         "checkpoint_timeout = 1h", "autovacuum = off",
@@ -104,8 +104,8 @@ class Postgres:
     def _control(self, program: str, *arguments: str) -> None:
         output(AS_USER, f"{BIN}/{program}", "-D", f"{self.dir}/data", *arguments)
 
-    def connect(self) -> psycopg.Connection[Any]:
-        return psycopg.connect(host=self.dir, port=5432, user="postgres", dbname="postgres", autocommit=True)
+    def connect(self, database: str = "postgres") -> psycopg.Connection[Any]:
+        return psycopg.connect(host=self.dir, port=5432, user="postgres", dbname=database, autocommit=True)
 
     def execute(self, *statements: str) -> None:
         for statement in statements:
