@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -191,7 +192,6 @@ func start(work func() error) <-chan error {
 
 // attempt calls the handler once, within its time limit. It returns false if it has abandoned that call.
 func (d *lease) attempt(h handler, delivery *Delivery, stored content) (outcome report, isIdle bool) {
-	d.current.Store(delivery)
 	ctx := d.ctx
 	if limit := cmp.Or(h.timeLimit, d.TimeLimitMS.duration()); limit > 0 {
 		var cancel context.CancelFunc
@@ -204,6 +204,10 @@ func (d *lease) attempt(h handler, delivery *Delivery, stored content) (outcome 
 		s = newSteps(ctx, d, h.codec)
 		ctx, delivery.steps = s.root.into(ctx), s
 	}
+	// The loop logs this copy, since the handler may change its headers meanwhile.
+	logged := *delivery
+	logged.Headers = maps.Clone(logged.Headers)
+	d.current.Store(&logged)
 
 	next := func(ctx context.Context) error {
 		return safely(func() error { return h.call(ctx, *delivery, stored) })

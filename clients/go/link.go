@@ -1,6 +1,7 @@
 package queen
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -38,6 +39,8 @@ func (l *link) open(ctx context.Context) (err error) {
 	config.Tracer, config.OnNotice = nil, l.onNotice
 	config.RuntimeParams["client_encoding"] = "UTF8"
 	config.StatementCacheCapacity = 32
+	// This holds for each host of a list. One that has vanished would otherwise use up the time of all.
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, 10*time.Second)
 	if config.ValidateConnect == nil {
 		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -59,7 +60,7 @@ type loop struct {
 	more, hasFreedSlot bool
 
 	isStarted, isGreeted, isDeclared, mustDeclare, isLeaving bool
-	startedAt, declaredAt, wokenAt, refusedAt                time.Time
+	startedAt, declaredAt, vouchedAt, refusedAt              time.Time
 	trouble                                                  string
 }
 
@@ -160,7 +161,7 @@ func (l *loop) state() string {
 	if !l.stopping.Load() {
 		return "working"
 	}
-	if l.dropForgotten(); l.isLeaving && len(l.held) == 0 && l.occupied == 0 {
+	if l.isLeaving && l.occupied == 0 && !slices.ContainsFunc(l.held, func(h *holding) bool { return !h.isForgotten }) {
 		return "stopped"
 	}
 	return "stopping"
@@ -194,15 +195,20 @@ func (l *loop) round() error {
 	l.options.Take++
 	l.options.State = l.state()
 	timeout := 30 * time.Second
-	if len(listed) > 0 {
+	if l.trouble != "" {
+		timeout = 0 // The worker is ready again only once it has an answer.
+	} else if len(listed) > 0 {
 		timeout = 5 * time.Second
 	}
+	l.limitFarewell()
 	if l.mustDeclare && !l.stopping.Load() {
 		l.hurry(time.Second)
 	}
 	// The server takes a long silence behind a pooler for a death, and a second session shows that the pooler lives.
+	// Only the wake of a call that has slept is sure to get one.
+	vouchIn := max(l.vouchedAt.Add(wakeInterval).Sub(sentAt), 500*time.Millisecond)
 	if l.main.isPooled {
-		l.hurry(max(time.Until(l.wokenAt.Add(wakeInterval)), 500*time.Millisecond))
+		l.hurry(vouchIn)
 	}
 
 	var result waitResult
@@ -213,7 +219,7 @@ func (l *loop) round() error {
 		}
 		options.BackendPID = l.main.conn.PgConn().PID()
 		return queryJSON(ctx, l.main, &result, waitSQL,
-			l.id, l.queues, l.groups, slots, reportsJSON(reports), interval(timeout), mustJSON(options))
+			l.id, l.queues, l.groups, slots, reportsJSON(reports), cmp.Or(interval(timeout), "0"), mustJSON(options))
 	})
 	if err == nil && len(result.Answers) != len(listed) {
 		err = fmt.Errorf("the server has answered %d of %d reports", len(result.Answers), len(listed))
@@ -221,9 +227,15 @@ func (l *loop) round() error {
 	if err != nil {
 		return err
 	}
+	if time.Since(sentAt) >= vouchIn {
+		l.vouchedAt = time.Now()
+	}
 	l.absorb(result, listed, reports, sentAt)
 	if result.Drained && wasIdle {
 		l.stop()
+	} else if result.Drained {
+		// Such a call does not sleep, although the handler of a cancelled job may still run.
+		result.AgainMS = 1000
 	}
 	if options.State != "stopped" {
 		l.rest(result.AgainMS.duration())
@@ -309,8 +321,7 @@ func (l *loop) call(timeout time.Duration, statements func(context.Context) erro
 		case l.wakes <- struct{}{}:
 		default:
 		}
-		l.wokenAt = time.Now()
-		wakeAt = l.wokenAt.Add(wakeInterval)
+		wakeAt = time.Now().Add(wakeInterval)
 	}
 	return err
 }
@@ -326,7 +337,7 @@ func (l *loop) sendWakes() {
 		}
 		// An idle connection may have broken unnoticed.
 		for range 2 {
-			ctx, cancel := context.WithTimeout(l.ctx, 2*wakeInterval)
+			ctx, cancel := context.WithTimeout(l.ctx, answerDeadline)
 			_, err := queryText(ctx, l.second, `SELECT queen.worker_report($1::uuid, NULL, '{"wake": true}')::text`, l.id)
 			cancel()
 			if !isOutage(err) {
@@ -410,7 +421,7 @@ func (l *loop) stop() {
 
 // limitFarewell keeps a call that hangs from using up the stop timeout when nothing depends on it.
 func (l *loop) limitFarewell() {
-	if l.isLeaving && l.occupied == 0 && l.state() == "stopped" {
+	if l.state() == "stopped" {
 		l.after(stopAllowance, l.giveUp)
 	}
 }
