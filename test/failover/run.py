@@ -22,7 +22,8 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).absolute().parents[1] / "conformance"))
 from servers import AS_USER, TOP, Pooler, Postgres  # noqa: E402
-from subjects import DEBIAN_PYTHON, SUBJECTS, Settings, Start, Subject, available, conda_python  # noqa: E402
+from subjects import (DEBIAN_PYTHON, GO_VARIABLES, SUBJECTS, Settings, Start, Subject, available,  # noqa: E402
+                      conda_python, go_program)
 from trial import EVENTS, HOUR, JOBS, ROLES, Trial  # noqa: E402
 from versions import CURRENT  # noqa: E402
 
@@ -62,6 +63,8 @@ class Language(Subject):
         if self.name == "node":
             return (["node", f"{CURRENT.node_package()}/dist/cli.js", "work", f"{PROGRAMS}/node_worker.js",
                      *settings.options()], {"NODE_PATH": f"{TOP}/build/npm/node_modules"})
+        if self.name == "go":
+            return [go_program(f"{PROGRAMS}/go_ledger")], GO_VARIABLES
         return ["/usr/bin/ruby", "-I", f"{TOP}/clients/ruby/lib", f"{PROGRAMS}/rails_app.rb", EVENTS, JOBS, WHOLE,
                 *settings.options()], {}
 
@@ -71,7 +74,7 @@ class Language(Subject):
                 "activejob": {"job_class": f"{handler.title()}Job", "arguments": [order]}}.get(self.name, order)
 
 
-LANGUAGES = {name: Language(name, name) for name in ("python", "django", "node", "activejob")}
+LANGUAGES = {name: Language(name, name) for name in ("python", "django", "node", "go", "activejob")}
 for language in LANGUAGES.values():
     language.in_debian = SUBJECTS[language.name].in_debian
 
@@ -88,6 +91,9 @@ def begin(t: Trial) -> None:
     t.sql('CREATE TABLE bookings (id serial, "order" text, what text)')
     t.sql("GRANT ALL ON bookings, bookings_id_seq TO worker")
     t.work(concurrency=SLOTS)
+    if t.subject.name == "go":  # its leases have several events only after a quick one
+        t.sql("SELECT queen.push(%s, %s)", EVENTS, json.dumps({"order": "first", "what": "charge"}))
+        t.drain()
     for order in orders(t, "kept", "lost"):
         t.service.hold(f"{order} before", f"{order} after")
         if "event" in order:

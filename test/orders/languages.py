@@ -11,7 +11,7 @@ from blocks import Block, blocks_of
 from processes import Process
 from project import BASH, TOP, Project
 from servers import PATIENCE
-from subjects import SUBJECTS, conda_python
+from subjects import GO_VARIABLES, SUBJECTS, conda_python
 from trial import Failure
 from versions import need
 
@@ -23,7 +23,8 @@ RAILS = {"SHOP_DATABASE": "app", "RAILS_ENV": "production",
          "RUBY_GC_HEAP_INIT_SLOTS": "1000000", "RUBY_GC_MALLOC_LIMIT": "64000000"}  # it starts faster
 
 # The line that asks had_passed, with the block that it opens.
-NEW_STEP = re.compile(r"^( +).*had_?passed.*\n(\1 .*\n)*(\1(}|END IF;)\n)?", re.IGNORECASE | re.MULTILINE)
+NEW_STEP = re.compile(r"^( +|\t+).*had_?passed.*\n(\1([ \t]|} else).*\n)*(\1(}|END IF;)\n)?",
+                      re.IGNORECASE | re.MULTILINE)
 
 
 class Application:
@@ -131,6 +132,17 @@ class Application:
         self.project.remove()
 
 
+class Go(Application):
+    """Each release is compiled, with the race detector."""
+
+    def write_files(self) -> None:
+        super().write_files()
+        self.project.variables |= GO_VARIABLES
+        build = next(block for block in self.blocks if block.text.startswith("go build"))
+        if (done := self.project.run([*BASH, build.text])).returncode:
+            raise Failure(f"the shop does not compile\n{done.stderr}")
+
+
 class SqlHandler(Application):
     """Its workers are processes of the server, and its deployments are migrations."""
 
@@ -185,6 +197,7 @@ LANGUAGES = {language.name: language for language in (
     Application("asyncio", "steps-python.md", like="django", command=1),
     Application("django", "steps-django.md", like="django", queue="default", order="message #> '{args,0}'"),
     Application("node", "steps-node.md", like="node"),
+    Go("go", "steps-go.md", like="go"),
     Application("rails", "steps-rails.md", like="activejob", queue="default",
                 order="split_part(message #>> '{arguments,0,_aj_globalid}', '/', -1)"),
 )}

@@ -10,6 +10,7 @@ case $1 in
 	sql) exit ;;
 	python | django) send="python send.py" ;;
 	node) send="node send.mjs" ;;
+	go) send=bin/send && set -- _go ;; # without the page it does not compile, and Go's tools skip such a name
 	rails) send="${DOCS_RUBY:-/usr/bin/ruby} send.rb" && bash "$here/../../clients/ruby/test/manual_app.sh" ;;
 esac
 cp -r "$here/shops/$1/." .

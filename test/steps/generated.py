@@ -78,7 +78,7 @@ class Play:
                     sorted(name for name, answers in turn.answers.items() for _ in answers))
         if state not in turn.state.split(" or "):
             self.expect("the job's state", state, turn.state)
-        if turn.error not in (error or ""):
+        if turn.error not in (error or "").replace("has a cancellable context", "is inside a cancellable block"):  # Go
             self.expect("the dead letter's error", error, turn.error)
 
     def expect(self, what: str, found: object, expected: object) -> None:

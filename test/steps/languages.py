@@ -3,7 +3,7 @@ from collections.abc import Mapping
 
 import subjects
 from servers import TOP
-from subjects import DEBIAN_PYTHON, SUBJECTS, Settings, Start, conda_python
+from subjects import DEBIAN_PYTHON, GO_VARIABLES, SUBJECTS, Settings, Start, conda_python, go_program
 from versions import CURRENT
 
 PROGRAMS = f"{TOP}/test/steps/programs"
@@ -18,7 +18,8 @@ LACKS = {
     "a worker": {"sql": "the server calls the function, so there is no SIGTERM, and no round trip"},
     "waits side by side": dict.fromkeys(SEQUENTIAL, "a handler is in one place at a time"),
     "steps side by side": dict.fromkeys((*SEQUENTIAL, "sql"), "a handler is in one place at a time"),
-    "waits within a run": {"node": "a wait begins once the handler has unwound, so a cancelled one takes another run"},
+    "waits within a run": dict.fromkeys(
+        ("node", "go"), "a wait begins once the handler has unwound, so a cancelled one takes another run"),
     "a signal's default value": {"sql": "the outcome tells a signal from a timeout"},
     "ids of any form": {"activejob": "it refuses any other than a job's as a wrong argument", "sql": "an id is a uuid"},
 }
@@ -72,6 +73,11 @@ class Node(Language):
                  *settings.options()], {"NODE_PATH": f"{TOP}/build/npm/node_modules"})
 
 
+class Go(Language):
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return [go_program(f"{PROGRAMS}/go_shop")], GO_VARIABLES
+
+
 class ActiveJob(Language):
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         return ["/usr/bin/ruby", "-I", f"{TOP}/clients/ruby/lib", f"{PROGRAMS}/rails_app.rb", "events", *HANDLERS,
@@ -83,4 +89,4 @@ class ActiveJob(Language):
 
 LANGUAGES = {language.name: language for language in (
     Python("python"), Python("asyncio", needs="django"), Django("django"), Node("node"), ActiveJob("activejob"),
-    Language("sql", needs="program"))}
+    Go("go"), Language("sql", needs="program"))}
