@@ -3,11 +3,9 @@ package queen
 // This file reads and writes the steps that the server has of a job.
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
 )
 
 // savedStep is a step, failure or wait as the server has it.
@@ -202,114 +200,4 @@ func (s *steps) saveFailures(isChosen func(*StepError) bool, from *branch, next 
 		s.noteSaved(stepName{f.Step, f.number}, checked)
 	}
 	return nil
-}
-
-// call is a step or wait under way.
-type call struct {
-	*branch
-	position
-	isCancellable bool
-}
-
-type cancellableKey struct{}
-
-// Cancellable returns a context with which a new step, or a wait that has not ended, returns [ErrCancelled] once the job
-// is cancelled. From the first such call on, [Task.Cancel] lets the job clean up instead of ending it. Clean up with
-// the handler's own context, and then return nil or that error: the job ends as cancelled.
-func Cancellable(ctx context.Context) context.Context {
-	return context.WithValue(ctx, cancellableKey{}, true)
-}
-
-// perform runs a step or wait. It refuses any error of work but those that a replay repeats.
-func perform(ctx context.Context, kind, name string, work func(c call) error) error {
-	b, err := enter(ctx, fmt.Sprintf("%s %q", kind, name))
-	if err != nil {
-		return err
-	}
-	defer b.leave()
-	s := b.steps
-	err = work(call{b, position{name, 1}, b.step == "" && ctx.Value(cancellableKey{}) != nil})
-
-	_, isFailure := err.(*StepError)
-	s.mu.Lock()
-	isCancellation := err == ErrCancelled && s.ctx.Err() == nil
-	if isCancellation {
-		b.isCancelled, s.isCancelled = true, true
-	}
-	isKnown := err == nil || isFailure || isCancellation || b.isWaiting || err == s.refusal
-	b.isRefused = b.isRefused || !isKnown || err != nil && err == s.refusal
-	s.mu.Unlock()
-	if isKnown {
-		return err
-	}
-	return s.refuse(err)
-}
-
-// arrive notes that the code has come to this call, and so has gone on after the failures that it has seen.
-func (c *call) arrive(isRepeatable bool) error {
-	s := c.steps
-	s.mu.Lock()
-	c.Round = s.uses[c.Step] + 1
-	s.noteCalled(c.position)
-	if c.branch.isCancelled && !c.isCancellable {
-		s.skipped = ""
-	}
-	// Trying the failed step again is not going on.
-	isSeen := func(f *StepError) bool { return c.isWithin(f.owner) }
-	goesOn := slices.ContainsFunc(s.unsaved, func(f *StepError) bool { return isSeen(f) && f.Step != c.Step })
-	s.mu.Unlock()
-
-	switch {
-	case c.Step == "" || c.Step == "needs":
-		return fmt.Errorf("a step cannot be named %q", c.Step)
-	case c.Round > 1 && !isRepeatable:
-		return fmt.Errorf("step %q is repeated; in a loop, add the index to its name", c.Step)
-	}
-	return s.saveFailures(func(f *StepError) bool { return goesOn && isSeen(f) }, c.branch, c.position)
-}
-
-// noteCalled needs s.mu to be held.
-func (s *steps) noteCalled(p position) {
-	if s.uses == nil {
-		s.uses, s.called, s.failures = map[string]int{}, map[position]bool{}, map[string]int{}
-	}
-	s.uses[p.Step], s.called[p] = p.Round, true
-	s.owed = slices.DeleteFunc(s.owed, func(d debt) bool { return d.next == p })
-}
-
-// withdraw lets the code make this call again.
-func (c *call) withdraw() { c.steps.locked(func() { c.steps.uses[c.Step] = c.Round - 1 }) }
-
-// approach comes before a step or wait that is not written. Nothing new may begin while the run owes a call, to which
-// another branch may still be on its way.
-func (c *call) approach(isOnWay bool) error {
-	s, test := c.steps, c.steps.lease.host.test
-	var err error
-	isPaused := false
-	// A step around this one has begun already.
-	for deadline := time.Now().Add(10 * time.Minute); isOnWay && c.step == ""; {
-		var isLast bool
-		s.locked(func() {
-			if err = s.refusal; err == nil {
-				err = s.divergence(fmt.Sprintf("%q", c.position.String()))
-			}
-			if err != nil && !isPaused {
-				isPaused, s.active = true, s.active-1
-			}
-			isLast = s.active == 0 || s.refusal != nil
-		})
-		if err == nil || isLast || time.Now().After(deadline) || s.ctx.Err() != nil {
-			break
-		}
-		test.yield()
-		time.Sleep(5 * time.Millisecond)
-		test.resume()
-	}
-	if isPaused {
-		s.locked(func() { s.active++ })
-	}
-	if err != nil || test == nil {
-		return err
-	}
-	return test.approach(c)
 }

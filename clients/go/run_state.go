@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 )
@@ -63,38 +62,6 @@ type debt struct {
 	next   position
 }
 
-// branch makes one call at a time: the handler, a function of Parallel, or the work of a step. Its context leads to it.
-type branch struct {
-	steps       *steps
-	parent      *branch
-	step        string // The step whose work this is, or is a part of.
-	transaction string // Whose transaction it is in.
-
-	// steps.mu guards these.
-	busyWith    string
-	isWaiting   bool
-	isCancelled bool // It has got ErrCancelled.
-	isRefused   bool // A call of it has ended the attempt, or has not run for that reason.
-}
-
-type branchKey struct{}
-
-func branchOf(ctx context.Context) *branch {
-	b, _ := ctx.Value(branchKey{}).(*branch)
-	return b
-}
-
-func (b *branch) into(ctx context.Context) context.Context {
-	return context.WithValue(ctx, branchKey{}, b)
-}
-
-// isAside means that a replay need not come to the branch's steps, or not in the same order.
-func (b *branch) isAside() bool { return b.parent != nil }
-
-func (b *branch) isWithin(other *branch) bool {
-	return b != nil && (b == other || b.parent.isWithin(other))
-}
-
 func newSteps(ctx context.Context, d *lease, codec Codec) *steps {
 	s := &steps{lease: d, ctx: ctx, codec: codec, active: 1}
 	s.root.steps = s
@@ -126,174 +93,9 @@ func (s *steps) lose() error {
 	return context.Cause(s.ctx)
 }
 
-// suspend ends the branch's run. Without waits, the job runs again at once.
-func (b *branch) suspend(waits ...wait) error {
-	s := b.steps
-	s.locked(func() {
-		b.isWaiting, s.waits, s.mustRequeue = true, append(s.waits, waits...), s.mustRequeue || len(waits) == 0
-	})
-	if len(waits) == 0 {
-		return ErrWaiting
-	}
-	return fmt.Errorf("waiting for %q: %w", waits[0].Step, ErrWaiting)
-}
-
-// enter reserves the branch for one call, which must end with leave.
-func enter(ctx context.Context, what string) (*branch, error) {
-	b := branchOf(ctx)
-	if b == nil {
-		return nil, fmt.Errorf("queen: %s needs the context of a job's handler", what)
-	}
-	s := b.steps
-	s.mu.Lock()
-	refusal, busyWith := cmp.Or(context.Cause(s.ctx), s.refusal), b.busyWith
-	if refusal == nil && b.isWaiting {
-		refusal = ErrWaiting
-	}
-	if refusal != nil {
-		s.refusals++
-	} else if b.transaction == "" && busyWith == "" {
-		b.busyWith = what
-	}
-	refusals := s.refusals
-	s.mu.Unlock()
-
-	switch {
-	case refusal != nil && refusals > 1000:
-		// The handler is a loop that ignores all errors.
-		runtime.Goexit()
-	case refusal == ErrWaiting && refusals == 1 && s.exitError() == nil:
-		s.lease.host.log.Warn("a handler goes on after ErrWaiting; return that error, and use Parallel instead of goroutines",
-			s.lease.attrs("refused", what)...)
-	case refusal == nil && b.transaction != "":
-		refusal = s.refuse(failf("%s is inside the transaction of %s", what, b.transaction))
-	case refusal == nil && busyWith != "":
-		refusal = s.refuse(failf("%s began during %s, with the same context\n"+
-			"Use Parallel instead of goroutines, and in each function the context that it gets. Then retry the job.", what, busyWith))
-	}
-	if refusal != nil {
-		s.locked(func() { b.isRefused = true })
-	}
-	return b, refusal
-}
-
 func (s *steps) exitError() (err error) {
 	s.locked(func() { err = s.exit })
 	return err
-}
-
-func (b *branch) leave() { b.steps.locked(func() { b.busyWith = "" }) }
-
-// adopt takes over what a branch within b knows, once that has ended.
-func (b *branch) adopt(inner *branch) {
-	b.isWaiting, b.isCancelled = b.isWaiting || inner.isWaiting, b.isCancelled || inner.isCancelled
-	b.isRefused = b.isRefused || inner.isRefused
-	for _, failure := range b.steps.unsaved {
-		if failure.owner == inner {
-			failure.owner = b
-		}
-	}
-}
-
-// Parallel runs the functions side by side, each of which may have steps and waits with the context that it gets. It
-// returns when all have, with their errors joined. A function goes on as soon as its own wait has ended.
-//
-// Use it instead of goroutines, whose order a replay could not repeat. Within the work of a step, those are fine.
-func Parallel(ctx context.Context, functions ...func(ctx context.Context) error) error {
-	b, err := enter(ctx, "Parallel")
-	if err != nil || len(functions) == 0 {
-		if err == nil {
-			b.leave()
-		}
-		return err
-	}
-	defer b.leave()
-	s, test := b.steps, b.steps.lease.host.test
-	branches, ends := make([]*branch, len(functions)), make([]<-chan error, len(functions))
-	left := len(functions)
-	s.locked(func() { s.active += left - 1 })
-	test.yield()
-	for i, function := range functions {
-		branches[i] = &branch{steps: s, parent: b, step: b.step, isCancelled: b.isCancelled}
-		ends[i] = start(func() error {
-			test.resume()
-			defer test.yield()
-			// The last one to end hands its count back to b.
-			defer s.locked(func() {
-				if left--; left > 0 {
-					s.active--
-				}
-			})
-			return function(branches[i].into(ctx))
-		})
-	}
-
-	var errs []error
-	var failure error // Of a branch that has failed for the first time, and that another attempt may repair.
-	for i, ended := range ends {
-		err := <-ended
-		if _, isPanic := err.(*PanicError); isPanic || err == errGoexit && !branches[i].isWaiting {
-			_ = s.refuse(err)
-		}
-		s.locked(func() {
-			if !branches[i].isWaiting && err != nil && !isCancellation(err) && !isSettled(err) {
-				failure = errors.Join(failure, err)
-			}
-			b.adopt(branches[i])
-		})
-		errs = append(errs, err)
-	}
-	test.resume()
-
-	// The handler cannot deal with an error while a branch waits, since that branch would go on in a replay.
-	switch {
-	case b.isWaiting && failure != nil:
-		return s.refuseAs(failure, ErrWaiting)
-	case b.isWaiting:
-		return ErrWaiting
-	}
-	return errors.Join(errs...)
-}
-
-// walk calls visit for each error in a tree, but not for those within one for which it returns false.
-func walk(err error, visit func(error) bool) {
-	if err == nil || !visit(err) {
-		return
-	}
-	switch err := err.(type) {
-	case interface{ Unwrap() error }:
-		walk(err.Unwrap(), visit)
-	case interface{ Unwrap() []error }:
-		for _, inner := range err.Unwrap() {
-			walk(inner, visit)
-		}
-	}
-}
-
-// isCancellation reports whether err is ErrCancelled, and nothing else: not the error of a cleanup that is joined to it.
-func isCancellation(err error) bool {
-	isOnly := errors.Is(err, ErrCancelled)
-	walk(err, func(err error) bool {
-		isOnly = isOnly && errors.Is(err, ErrCancelled)
-		return isOnly
-	})
-	return isOnly
-}
-
-// findFailure returns the first failure of a step within err that passes the test.
-func findFailure(err error, test func(*StepError) bool) (found *StepError) {
-	walk(err, func(err error) bool {
-		if failure, ok := err.(*StepError); ok && found == nil && test(failure) {
-			found = failure
-		}
-		return found == nil
-	})
-	return found
-}
-
-// isSettled reports whether err comes from a step that will not run again.
-func isSettled(err error) bool {
-	return findFailure(err, func(f *StepError) bool { return f.isSaved || f.isLastAttempt }) != nil
 }
 
 // divergence returns the error for a run that goes on elsewhere while it still owes a call. s.mu must be held.

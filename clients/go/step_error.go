@@ -34,6 +34,47 @@ type StepError struct {
 func (e *StepError) Error() string { return fmt.Sprintf("step %q: %v", e.Step, e.Err) }
 func (e *StepError) Unwrap() error { return e.Err }
 
+// walk calls visit for each error in a tree, but not for those within one for which it returns false.
+func walk(err error, visit func(error) bool) {
+	if err == nil || !visit(err) {
+		return
+	}
+	switch err := err.(type) {
+	case interface{ Unwrap() error }:
+		walk(err.Unwrap(), visit)
+	case interface{ Unwrap() []error }:
+		for _, inner := range err.Unwrap() {
+			walk(inner, visit)
+		}
+	}
+}
+
+// isCancellation reports whether err is ErrCancelled, and nothing else: not the error of a cleanup that is joined to it.
+func isCancellation(err error) bool {
+	isOnly := errors.Is(err, ErrCancelled)
+	walk(err, func(err error) bool {
+		isOnly = isOnly && errors.Is(err, ErrCancelled)
+		return isOnly
+	})
+	return isOnly
+}
+
+// findFailure returns the first failure of a step within err that passes the test.
+func findFailure(err error, test func(*StepError) bool) (found *StepError) {
+	walk(err, func(err error) bool {
+		if failure, ok := err.(*StepError); ok && found == nil && test(failure) {
+			found = failure
+		}
+		return found == nil
+	})
+	return found
+}
+
+// isSettled reports whether err comes from a step that will not run again.
+func isSettled(err error) bool {
+	return findFailure(err, func(f *StepError) bool { return f.isSaved || f.isLastAttempt }) != nil
+}
+
 // errorCopy is a failure as it is saved.
 type errorCopy struct {
 	// Line is for people. The other libraries have it, too.
