@@ -100,6 +100,13 @@ func (b *branch) leave() { b.steps.locked(func() { b.busyWith = "" }) }
 func (b *branch) adopt(inner *branch) {
 	b.isWaiting, b.isCancelled = b.isWaiting || inner.isWaiting, b.isCancelled || inner.isCancelled
 	b.isRefused = b.isRefused || inner.isRefused
+	for name, user := range b.steps.users {
+		if user == inner && b.isAside() {
+			b.steps.users[name] = b
+		} else if user == inner {
+			delete(b.steps.users, name)
+		}
+	}
 	for _, failure := range b.steps.unsaved {
 		if failure.owner == inner {
 			failure.owner = b
@@ -144,6 +151,9 @@ func perform(ctx context.Context, kind, name string, work func(c call) error) er
 	s.mu.Unlock()
 	if isKnown {
 		return err
+	} else if sqlState(err) == "54000" {
+		// Each retry would exceed the server's limit again.
+		err = Fail(err)
 	}
 	return s.refuse(err)
 }
@@ -154,6 +164,11 @@ func (c *call) arrive(isRepeatable bool) error {
 	s.mu.Lock()
 	c.Round = s.uses[c.Step] + 1
 	s.noteCalled(c.position)
+	isShared := s.users[c.Step] != nil && !c.isWithin(s.users[c.Step])
+	// The handler's own calls overlap with no other, and leaving them out keeps adopt quick.
+	if c.isAside() {
+		s.users[c.Step] = c.branch
+	}
 	if c.branch.isCancelled && !c.isCancellable {
 		s.skipped = ""
 	}
@@ -165,6 +180,8 @@ func (c *call) arrive(isRepeatable bool) error {
 	switch {
 	case c.Step == "" || c.Step == "needs":
 		return fmt.Errorf("a step cannot be named %q", c.Step)
+	case isShared:
+		return failf("two functions of Parallel use the name %q, so a replay could swap them; give each its own", c.Step)
 	case c.Round > 1 && !isRepeatable:
 		return fmt.Errorf("step %q is repeated; in a loop, add the index to its name", c.Step)
 	}
@@ -174,7 +191,8 @@ func (c *call) arrive(isRepeatable bool) error {
 // noteCalled needs s.mu to be held.
 func (s *steps) noteCalled(p position) {
 	if s.uses == nil {
-		s.uses, s.called, s.failures = map[string]int{}, map[position]bool{}, map[string]int{}
+		s.uses, s.users = map[string]int{}, map[string]*branch{}
+		s.called, s.failures = map[position]bool{}, map[string]int{}
 	}
 	s.uses[p.Step], s.called[p] = p.Round, true
 	s.owed = slices.DeleteFunc(s.owed, func(d debt) bool { return d.next == p })

@@ -25,8 +25,9 @@ type steps struct {
 	saving sync.Mutex
 
 	mu       sync.Mutex
-	uses     map[string]int    // How often each name is in use. Only that of a signal may be repeated.
-	called   map[position]bool // The steps and waits that this run has come to.
+	uses     map[string]int     // How often each name is in use. Only that of a signal may be repeated.
+	users    map[string]*branch // Who has used each name last, or has taken over from that branch.
+	called   map[position]bool  // The steps and waits that this run has come to.
 	owed     []debt
 	failures map[string]int // How often each step has failed, replays included.
 	unsaved  []*StepError

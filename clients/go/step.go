@@ -194,7 +194,8 @@ func (r *stepRun) workAndSave(ctx context.Context, failure *StepError) (json.Raw
 		return nil, context.Cause(s.ctx)
 	case tx != nil && tx.isTampered():
 		return nil, failf("step %q: %w", r.Step, errTampered)
-	case isPanic || err != nil && s.exitError() != nil:
+	case isPanic || err != nil && s.exitError() != nil && (r.isRefused || !failure.isLastAttempt):
+		// The attempt has failed already. Only the step's own last failure must outlast it.
 		return nil, err
 	case err != nil:
 		failure.Err = err
@@ -221,7 +222,7 @@ func (r *stepRun) workAndSave(ctx context.Context, failure *StepError) (json.Raw
 	case err == nil && isSaved == "true":
 		s.noteSaved(stepName{Step: r.Step}, checked)
 		return []byte(stored), nil
-	case code == "54000" || strings.HasPrefix(code, "22") || errors.Is(err, sql.ErrTxDone) && s.ctx.Err() == nil:
+	case strings.HasPrefix(code, "22") || errors.Is(err, sql.ErrTxDone) && s.ctx.Err() == nil:
 		return nil, failf("step %q cannot be saved: %w", r.Step, err)
 	case err != nil && isSaved == "":
 		return nil, fmt.Errorf("could not save step %q: %w", r.Step, err)

@@ -93,9 +93,16 @@ func (h *host) beginSQL(ctx context.Context, db *sql.DB) (*transaction, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &transaction{DB: SQL(tx), commit: tx.Commit, end: func() { _ = tx.Rollback() },
-		// The statement that follows finds that out.
-		isTampered: func() bool { return false }}, nil
+	// A sql.Tx cannot be wrapped, and does not say how it has ended. The server does.
+	id, err := queryText(ctx, SQL(tx), "SELECT pg_current_xact_id()::text")
+	if err != nil {
+		_ = tx.Rollback()
+		return nil, err
+	}
+	return &transaction{DB: SQL(tx), commit: tx.Commit, end: func() { _ = tx.Rollback() }, isTampered: func() bool {
+		status, _ := queryText(ctx, h.db, "SELECT pg_xact_status($1::text::xid8)", id)
+		return status == "committed"
+	}}, nil
 }
 
 // inTransaction commits the writes of a handler together with what finish does.
@@ -142,6 +149,10 @@ func (d *lease) outlasting(ctx context.Context, call func() error) error {
 		}
 		if closedWithin(ctx.Done(), delay) {
 			return context.Cause(ctx)
+		}
+		// The worker's own connections may be fine, so nothing else need show a pool that cannot connect.
+		if delay == 800*time.Millisecond {
+			d.host.log.Warn("a handler waits for the database", d.attrs("error", err)...)
 		}
 	}
 }

@@ -115,6 +115,9 @@ func (s *steps) decodeSignal(saved savedStep, name string, target any) error {
 	if err := decodeJSON(s.codec, saved.Result, target); err != nil {
 		return fmt.Errorf("could not read the signal %q: %w", name, err)
 	}
+	if yes, ok := target.(*any); ok && *yes == nil {
+		*yes = true
+	}
 	return nil
 }
 
