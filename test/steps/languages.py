@@ -18,6 +18,7 @@ LACKS = {
     "a worker": {"sql": "the server calls the function, so there is no SIGTERM, and no round trip"},
     "waits side by side": dict.fromkeys(SEQUENTIAL, "a handler is in one place at a time"),
     "steps side by side": dict.fromkeys((*SEQUENTIAL, "sql"), "a handler is in one place at a time"),
+    "goroutines": dict.fromkeys((*SEQUENTIAL, "asyncio", "node", "sql"), "only Go needs functions of its own for them"),
     "waits within a run": dict.fromkeys(
         ("node", "go"), "a wait begins once the handler has unwound, so a cancelled one takes another run"),
     "a signal's default value": {"sql": "the outcome tells a signal from a timeout"},
@@ -28,7 +29,7 @@ LACKS = {
 HANDLERS = """commit_in_step step_in_transaction wait_in_step caught_wait polling guard_clause result_types compensation
     three_tries alerting checkout pages branches siblings reminder two_items approval split part long_replay credit
     credit_in_step settle settle_late webhook forget count_steps place_order place_flow
-    no_cleanup cleanup hasty single_charge generated""".split()
+    no_cleanup cleanup hasty single_charge race shared_name generated""".split()
 PIECES = "pieces"   # the queue of the generated handlers' children, which the scenario ends
 
 

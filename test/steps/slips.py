@@ -409,6 +409,31 @@ def several_waits(t: Shop) -> None:
     t.finishes(job, ["remind", "receipt", "ship"], "each branch goes on when its own wait ends")
 
 
+@needs("goroutines")
+def first_signal(t: Shop) -> None:
+    def await_race(number: int) -> None:
+        t.wait_for(f"race {number} begins", lambda: f"yes or no ({number})" in t.open_waits(job))
+
+    t.sql("SELECT queen.pause('race')")
+    job = t.start("race")
+    t.signal(job, "no", "ann")
+    t.sql("SELECT queen.resume('race')")
+    await_race(2)
+    t.run_now(job)
+    await_race(3)
+    t.sql("""SELECT queen.signal_job('race', %s, 'no', '"bob"', '{"keep": true}'),
+        queen.signal_job('race', %s, 'yes', '"cid"')""", job.id, job.id)
+    await_race(5)
+    t.cancel(job)
+    t.finishes(job, ["no ann", " ", "no bob", "yes cid", "refund"],
+               "each race gets the earliest signal that is left, unless it times out or is cancelled", "cancelled")
+
+
+@needs("goroutines")
+def shared_name(t: Shop) -> None:
+    t.is_refused(t.start("shared_name"), "two branches that wait for one name make a dead letter at once")
+
+
 def waiting_again(t: Shop) -> None:
     job = t.start("reminder")
     for wait in "approval", "approval#2":
@@ -529,7 +554,8 @@ SCENARIOS = {scenario.__name__: scenario for scenario in (
     commit_in_step, step_in_transaction, job_transaction, event_transaction, step_in_job_transaction, step_keys,
     late_completion, failed_commit, wait_in_step, caught_wait, polling, guard_clause,
     result_types, caught_failure, repeated_failure, uncaught_failure, escaped_failure,
-    several_waits, waiting_again, kept_signal, signal_by_key, missed_signal, plain_signal, renamed_signal,
+    several_waits, first_signal, shared_name, waiting_again, kept_signal, signal_by_key, missed_signal,
+    plain_signal, renamed_signal,
     duplicate_flow, retried_child, no_children, long_list, progress, no_progress, failing_sibling,
     forced_cancellation, cancelled_in_step, cancelled_dead_letter, uncaught_cancellation, step_time_limit,
     single_attempt, stop, long_replay, named_group, generated)}

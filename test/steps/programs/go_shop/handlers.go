@@ -290,6 +290,24 @@ var handlers = map[string]func(ctx context.Context, j job) error{
 				return perform(ctx, j, "remind")
 			})
 	},
+	"race": func(ctx context.Context, j job) error {
+		for n := 0; ; n++ {
+			name, sender, err := queen.AwaitFirst[string](queen.Cancellable(ctx), day, "yes", "no")
+			if err == nil {
+				err = performAs(ctx, j, fmt.Sprint("vote ", n), name+" "+sender)
+			}
+			if errors.Is(err, queen.ErrCancelled) {
+				return perform(ctx, j, "refund")
+			} else if err != nil {
+				return err
+			}
+		}
+	},
+	"shared_name": func(ctx context.Context, j job) error {
+		return queen.Parallel(ctx,
+			func(ctx context.Context) error { return performAfter(ctx, j, "approval", "ship") },
+			func(ctx context.Context) error { return performAfter(ctx, j, "approval", "receipt") })
+	},
 	"reminder": func(ctx context.Context, j job) error {
 		for n := 1; ; n++ {
 			if _, ok, err := queen.Await[any](ctx, "approval", day); err != nil {
