@@ -11,7 +11,7 @@
 #   demo, bench, soak   build + Python with psycopg 2; bench also cli, PL/Proxy, PgQ, Redis and what the libraries need
 #   docs         test without Google Test, TAP, locales and the exporter
 #   site         MkDocs with the theme Material
-#   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/guide/other-frameworks.md
+#   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/reference/other-frameworks.md
 #   gem          Ruby, Rails, Bundler and RuboCop, for clients/ruby
 #   go           the newest Go (tools/need_go.sh), and a compiler for its race detector
 #   python       build + what the tests of clients/python use: its drivers, pytest, and the tools that build a package

@@ -123,19 +123,20 @@ func (sealed envelope) open(codec Codec) ([]byte, error) {
 
 // decodeMessage is the reverse of encodeMessage.
 func decodeMessage[T any](codec Codec, stored content) (value T, err error) {
-	target, wantsBytes := any(&value).(*[]byte)
-	if !wantsBytes {
-		if stored.payload != nil {
-			return value, fmt.Errorf("the message has bytes, so it needs the type []byte, not %T", value)
-		}
-		return value, decodeJSON(codec, []byte(stored.json), &value)
-	}
+	var plain []byte
 	if stored.payload != nil {
-		*target, err = base64.StdEncoding.DecodeString(*stored.payload)
+		plain, err = base64.StdEncoding.DecodeString(*stored.payload)
 	} else if sealed, ok := envelopeIn([]byte(stored.json)); ok && sealed.JSON == nil {
-		*target, err = sealed.open(codec)
+		plain, err = sealed.open(codec)
+	} else if _, wantsBytes := any(&value).(*[]byte); wantsBytes {
+		return value, errors.New("the message is JSON, so it needs another type than []byte, such as json.RawMessage")
 	} else {
-		err = errors.New("the message is JSON, so it needs another type than []byte, such as json.RawMessage")
+		err = decodeJSON(codec, []byte(stored.json), &value)
+		return value, err
+	}
+	value, fits := any(plain).(T)
+	if err == nil && !fits {
+		err = fmt.Errorf("the message has bytes, so it needs the type []byte, not %T", value)
 	}
 	return value, err
 }

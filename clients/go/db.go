@@ -49,6 +49,8 @@ func isPool(db DB) bool {
 	case sqlDB:
 		_, ok := db.SQLQuerier.(*sql.DB)
 		return ok
+	case *pgxpool.Conn:
+		return isPool(db.Conn())
 	case *pgx.Conn:
 		return db.PgConn().TxStatus() == 'I'
 	}

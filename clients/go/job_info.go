@@ -5,11 +5,22 @@ import (
 	"encoding/json"
 	"errors"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// ErrNoJob is the error of [Task.Get] for a job that is unknown. A finished job is, unless its queue has the option
-// keep_finished.
+// ErrNoJob is the error of [Task.Get] and [Task.Signal] for a job that is unknown. A finished job is, unless its queue
+// has the option keep_finished.
 var ErrNoJob = errors.New("no such job")
+
+// jobID turns what is no UUID of version 7 into one that no job has, since an id often comes from a URL.
+func jobID(id string) string {
+	var parsed pgtype.UUID
+	if parsed.Scan(id) != nil || parsed.Bytes[6]>>4 != 7 || parsed.Bytes[8]>>6 != 2 {
+		return "00000000-0000-7000-8000-000000000000"
+	}
+	return parsed.String()
+}
 
 // JobInfo is a job as it is stored.
 type JobInfo[A any] struct {
@@ -45,14 +56,19 @@ type Result struct {
 }
 
 // Decode is like [json.Unmarshal]. Without a result, it leaves target as it is.
-func (r Result) Decode(target any) error { return decodeJSON(r.codec, r.stored, target) }
+func (r Result) Decode(target any) error {
+	if string(r.stored) == "null" {
+		return nil
+	}
+	return decodeJSON(r.codec, r.stored, target)
+}
 
 // jobRow selects a row of the type queen.job, named job, as JSON.
 const jobRow = `to_jsonb(job) || jsonb_build_object('payload', encode(job.payload, 'base64'))`
 
 // Get returns a job of this task in any state.
 func (t Task[A]) Get(ctx context.Context, db DB, id string) (JobInfo[A], error) {
-	jobs, err := t.jobs(ctx, db, "queen.get_job($1, $2::uuid) job", id)
+	jobs, err := t.jobs(ctx, db, "queen.get_job($1, $2::uuid) job", jobID(id))
 	if err == nil && len(jobs) == 0 {
 		err = ErrNoJob
 	}
@@ -66,7 +82,7 @@ func (t Task[A]) Pending(ctx context.Context, db DB) ([]JobInfo[A], error) {
 		return nil, wrap(err, "list the jobs of", t.Queue)
 	}
 	jobs, err := t.jobs(ctx, db, `queen.list_jobs($1, 'scheduled, ready, retrying, waiting') job
-		WHERE message_id IS NOT NULL AND coalesce(headers ->> 'queen_type', '') = $2`, t.Type)
+		WHERE coalesce(headers ->> 'queen_type', '') = $2`, t.Type)
 	return jobs, wrap(err, "list the jobs of", t.Queue)
 }
 

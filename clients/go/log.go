@@ -24,7 +24,7 @@ type PushOptions struct {
 	// DedupKey drops the event if its partition has got that key within DedupWindow, or else the queue's window.
 	DedupKey    string
 	DedupWindow time.Duration
-	// Delay or DeliverAt makes the event wait. Such an event has no DedupWindow, and cannot be part of a batch.
+	// Delay or DeliverAt makes the event wait. Such an event has no DedupKey, and cannot be part of a batch.
 	Delay     time.Duration
 	DeliverAt time.Time
 	Headers   map[string]any
@@ -84,9 +84,6 @@ func (l Log[M]) pushMany(ctx context.Context, db DB, messages []M, options func(
 }
 
 func (l Log[M]) pushLater(ctx context.Context, db DB, message M, o PushOptions) (string, error) {
-	if o.DedupWindow != 0 {
-		return "", errors.New("a delayed event has no DedupWindow")
-	}
 	stored, err := encodeMessage(l.Codec, message)
 	if err != nil {
 		return "", err

@@ -186,7 +186,7 @@ func TestQueentestSteps(t *testing.T) {
 		"TimeOutWaits":   {twice, nil, false, "waiting completed", "start; reserve; start; release"},
 		"TimeOut":        {queentest.Run, []queentest.Option{queentest.TimeOut("approval")}, false, "waiting completed", "start; reserve; start; release"},
 		"TimeOut step":   {queentest.Run, []queentest.Option{queentest.TimeOut("reserve"), queentest.AllowErrors}, false, "failed", "start"},
-		"CancelAt":       {queentest.Run, []queentest.Option{queentest.CancelAt("approval")}, false, "cancelled", "start; reserve; release"},
+		"CancelAt":       {queentest.Run, []queentest.Option{queentest.CancelAt("approval")}, false, "cancelled", "start; reserve; start; release"},
 		"CancelAt step":  {queentest.Run, []queentest.Option{queentest.CancelAt("reserve")}, false, "cancelled", "start"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -196,7 +196,6 @@ func TestBadValues(t *testing.T) {
 		hasState(f, errorOf(task.Enqueue(f.ctx, db, "\x00")), "22P05")
 		hasState(f, errorOf(queen.Task[int]{Queue: log.Queue}.Enqueue(f.ctx, db, 1)), "42809")
 		hasState(f, errorOf(queen.Log[int]{Queue: task.Queue}.Push(f.ctx, db, 1)), "42809")
-		hasState(f, errorOf(task.Get(f.ctx, db, "no id")), "22P02")
 		contains(f, errorOf(queen.Task[int]{}.Enqueue(f.ctx, db, 1)), "queue")
 		contains(f, errorOf(queen.EnqueueAll(f.ctx, db, queen.NewJob{})), "queue")
 	})
@@ -230,7 +229,7 @@ func TestPush(t *testing.T) {
 		contains(f, errorOf(log.PushMany(f.ctx, db, []string{"", "a"}, func(m string) queen.PushOptions {
 			return queen.PushOptions{DedupWindow: time.Duration(len(m))}
 		})), "same DedupWindow")
-		contains(f, errorOf(log.Push(f.ctx, db, "", queen.PushOptions{Delay: time.Hour, DedupWindow: time.Hour})), "DedupWindow")
+		hasState(f, errorOf(log.Push(f.ctx, db, "", queen.PushOptions{Delay: time.Hour, DedupKey: "k"})), "22023")
 	})
 }
 
@@ -248,9 +247,8 @@ func TestPushDedupWindow(t *testing.T) {
 func TestPushLater(t *testing.T) {
 	eachDriver(t, func(f fixture, db driver) {
 		log := newLog[any](f)
-		options := queen.PushOptions{Partition: "p", DedupKey: "k", DeliverAt: future, Headers: map[string]any{"h": 1}}
+		options := queen.PushOptions{Partition: "p", DeliverAt: future, Headers: map[string]any{"h": 1}}
 		first := must(log.Push(f.ctx, db, "text", options))(f)
-		must(log.Push(f.ctx, db, "text", options))(f)
 		must(log.Push(f.ctx, db, []byte{0, 255}, queen.PushOptions{Delay: 5 * time.Hour}))(f)
 		equal(f, f.events("message"), "")
 		equal(f, f.text(`SELECT t.partition, t.message, t.payload, t.headers -> 'h', t.message_id = $1, t.deliver_at = $2,
@@ -262,7 +260,6 @@ func TestPushLater(t *testing.T) {
 
 func TestSignalCancelAndGet(t *testing.T) {
 	eachDriver(t, func(f fixture, db driver) {
-		const unknown = "00000000-0000-0000-0000-000000000000"
 		task := newTask[int](f)
 		id := must(task.Enqueue(f.ctx, db, 1, queen.Options{DedupKey: awkward}))(f)
 		equal(f, must(task.Signal(f.ctx, db, awkward, "a", awkward))(f), "signalled")
@@ -270,7 +267,6 @@ func TestSignalCancelAndGet(t *testing.T) {
 		must(task.SignalJob(f.ctx, db, id, "a", 3, queen.SignalOptions{Keep: true}))(f)
 		must(task.SignalJob(f.ctx, db, id, "b", nil))(f)
 		equal(f, must(task.Signal(f.ctx, db, "other", "a", 1, queen.SignalOptions{MissingOK: true}))(f), "absent")
-		hasState(f, errorOf(task.SignalJob(f.ctx, db, unknown, "a", 1)), "42704")
 
 		w := f.worker(queen.Config{})
 		task.Work(w, func(ctx context.Context, job queen.Job[int]) error {
@@ -290,8 +286,17 @@ func TestSignalCancelAndGet(t *testing.T) {
 		job = must(task.Get(f.ctx, db, id))(f)
 		untouched := map[string]int{"a": 1}
 		equal(f, []any{job.State, job.Result.Decode(&untouched), untouched}, []any{"cancelled", nil, map[string]int{"a": 1}})
-		equal(f, must(task.Cancel(f.ctx, db, unknown))(f), "absent")
-		equal(f, errors.Is(errorOf(task.Get(f.ctx, db, unknown)), queen.ErrNoJob), true)
+
+		// A missing job does not abort the transaction.
+		tx, commit, _ := db.begin()
+		equal(f, errors.Is(errorOf(task.Signal(f.ctx, tx, "other", "a", 1)), queen.ErrNoJob), true)
+		equal(f, commit(), nil)
+		for _, unknown := range []string{"01234567-0123-7123-8123-0123456789ab", "01234567-0123-4123-8123-0123456789ab", "no id", ""} {
+			equal(f, must(task.Cancel(f.ctx, db, unknown))(f), "absent")
+			equal(f, must(task.SignalJob(f.ctx, db, unknown, "a", 1, queen.SignalOptions{MissingOK: true}))(f), "absent")
+			equal(f, errors.Is(errorOf(task.SignalJob(f.ctx, db, unknown, "a", 1)), queen.ErrNoJob), true)
+			equal(f, errors.Is(errorOf(task.Get(f.ctx, db, unknown)), queen.ErrNoJob), true)
+		}
 	})
 }
 
@@ -313,7 +318,7 @@ func TestCron(t *testing.T) {
 		const rules = `SELECT timer_key, cron, timezone, misfire, message, payload, headers -> 'h' FROM queen.list_cron_rules('@')`
 		equal(f, f.text(rules), `a|30 2 29 2 *|Europe/Berlin|skip|"text"||1; b|0 0 29 2 *|UTC|once||\x00ff|`)
 		stored := f.text("SELECT to_jsonb(rule) FROM queen.list_cron_rules('@') rule WHERE timer_key = 'a'")
-		for _, option := range []string{`"report"`, `"k"`, `"low"`, `"01:00:00"`, `max_attempts": 3`, `"unfinished"`} {
+		for _, option := range []string{`"report"`, `"k"`, `"low"`, `"ttl": 3600`, `max_attempts": 3`, `"unfinished"`} {
 			contains(f, stored, option)
 		}
 

@@ -262,7 +262,7 @@ func jobsJSON(ctx context.Context, jobs []NewJob) (string, error) {
 type SignalOptions struct {
 	// Keep stores a signal that comes too late for its wait, in case the job waits for that name again.
 	Keep bool `json:"keep,omitempty"`
-	// MissingOK answers "absent" if there is no such job, which otherwise is an error.
+	// MissingOK answers "absent" if there is no such job, which otherwise is [ErrNoJob].
 	MissingOK bool `json:"missing_ok,omitempty"`
 }
 
@@ -274,13 +274,22 @@ func (t Task[A]) Signal(ctx context.Context, db DB, dedupKey, name string, value
 
 // SignalJob is like [Task.Signal], for the job with this id.
 func (t Task[A]) SignalJob(ctx context.Context, db DB, id, name string, value any, options ...SignalOptions) (string, error) {
-	return t.signal(ctx, db, "SELECT queen.signal_job($1, $2::uuid, $3, $4::jsonb, $5::jsonb)", id, name, value, options)
+	return t.signal(ctx, db, "SELECT queen.signal_job($1, $2::uuid, $3, $4::jsonb, $5::jsonb)", jobID(id), name, value, options)
 }
 
 func (t Task[A]) signal(ctx context.Context, db DB, query, job, name string, value any, options []SignalOptions) (string, error) {
-	answer, err := encodeJSON(t.Codec, value)
+	var stored, answer string
+	var err error
+	// Other libraries take a signal without a value for yes, but an encrypted null for a value.
+	if value != nil {
+		stored, err = encodeJSON(t.Codec, value)
+	}
+	// The server's error for a missing job would abort the caller's transaction.
 	if err == nil {
-		answer, err = queryText(ctx, db, query, t.Queue, job, name, answer, mustJSON(last(options)))
+		answer, err = queryText(ctx, db, query, t.Queue, job, name, orNull(stored), mustJSON(SignalOptions{last(options).Keep, true}))
+	}
+	if answer == "absent" && !last(options).MissingOK {
+		err = ErrNoJob
 	}
 	return answer, wrap(err, "signal a job of", t.Queue)
 }
@@ -288,7 +297,7 @@ func (t Task[A]) signal(ctx context.Context, db DB, query, job, name string, val
 // Cancel cancels a job in any state. It returns the answer of queen.cancel_job: "cancelled", "cancelling" (it runs, or
 // will clean up), "finished" or "absent".
 func (t Task[A]) Cancel(ctx context.Context, db DB, id string) (string, error) {
-	answer, err := queryText(ctx, db, "SELECT queen.cancel_job($1, $2::uuid)", t.Queue, id)
+	answer, err := queryText(ctx, db, "SELECT queen.cancel_job($1, $2::uuid)", t.Queue, jobID(id))
 	return answer, wrap(err, "cancel a job of", t.Queue)
 }
 

@@ -56,11 +56,11 @@ func TestWorkTxAndConsumeTx(t *testing.T) {
 	equal(f, resultOf[string](f, must(task.Get(f.ctx, f.pool, id))(f).Result), "done")
 }
 
-func TestWorkTxOfACancelledJob(t *testing.T) {
+func TestWorkTxWithALostLease(t *testing.T) {
 	f := setup(t)
 	task, insert, w := newTask[int](f), f.newTable(), f.worker(queen.Config{})
 	task.WorkTx(w, func(ctx context.Context, tx pgx.Tx, job queen.Job[int]) error {
-		return errors.Join(errorOf(tx.Exec(ctx, insert, 1)), errorOf(task.Cancel(ctx, f.pool, job.ID)))
+		return errors.Join(errorOf(tx.Exec(ctx, insert, 1)), errorOf(f.pool.Exec(ctx, "SELECT queen.cancel_job($1, $2, force => true)", job.Queue, job.ID)))
 	})
 	id := must(task.Enqueue(f.ctx, f.pool, 1))(f)
 	f.drain(w)
@@ -127,7 +127,9 @@ func TestCompleteAndAck(t *testing.T) {
 			equal(f, commit(), nil)
 			return errBroken
 		}
-		task.Work(w, func(ctx context.Context, job queen.Job[int]) error { return handle(ctx, job.Args, job.Attempt, job.Complete) })
+		task.Work(w, func(ctx context.Context, job queen.Job[int]) error {
+			return handle(ctx, job.Args, job.Attempt, job.Complete)
+		})
 		log.Consume(w, "g", func(ctx context.Context, event queen.Event[int]) error {
 			return handle(ctx, event.Message, event.Attempt, event.Ack)
 		})

@@ -6,6 +6,7 @@
 package queentest
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"slices"
@@ -61,9 +62,15 @@ func RequireNotEnqueued[A any](t testing.TB, tx queen.DB, task queen.Task[A], ar
 	}
 }
 
+// spell sorts the keys of objects, since the server does not keep their order.
 func spell(t testing.TB, args any) string {
 	t.Helper()
+	var plain any
 	encoded, err := json.Marshal(args)
+	decoder := json.NewDecoder(bytes.NewReader(encoded))
+	if decoder.UseNumber(); err == nil && decoder.Decode(&plain) == nil {
+		encoded, err = json.Marshal(plain)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
