@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"pg-queen.internal/queen"
 )
 
@@ -265,6 +267,26 @@ func TestStopping(t *testing.T) {
 			equal(f, fmt.Sprint(must(task.Get(f.ctx, f.pool, id))(f).State, " ", <-causes), want)
 		})
 	}
+}
+
+func TestReadyAfterALostSession(t *testing.T) {
+	f := setup(t)
+	config := f.pool.Config()
+	config.ConnConfig.RuntimeParams["application_name"] = f.name
+	own := must(pgxpool.NewWithConfig(f.ctx, config))(f)
+	defer own.Close()
+	var logged notes
+	w := queen.NewWorker(own, queen.Config{Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+	newTask[int](f).Work(w, func(context.Context, queen.Job[int]) error { return nil })
+	ctx, stop := context.WithCancel(f.ctx)
+	ended := make(chan error)
+	go func() { ended <- w.Run(ctx) }()
+
+	f.until("it is ready", func() bool { return w.Ready() == nil })
+	f.text("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '@'")
+	f.until("it is ready again", func() bool { return strings.Contains(logged.String(), "answers again") && w.Ready() == nil })
+	stop()
+	equal(f, <-ended, nil)
 }
 
 func TestChange(t *testing.T) {

@@ -100,7 +100,7 @@ from_file() {
 	use_library from_file "../queen-go-$version"{,/otelqueen}
 }
 
-# git turns the URL into a local path, so nobody asks for that host.
+# git turns each URL of that host into a local path, so this needs no network.
 from_git() {
 	local commit host=git.example.com
 	copy_checkout "$scratch/queen.git"
@@ -111,8 +111,8 @@ from_git() {
 	# The machine's modules serve as a proxy, so that this one-off version stays out of them.
 	go -C clients/go/otelqueen mod download
 	GOPROXY=file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)
-	export GOPROXY GOMODCACHE=$scratch/modules GOPRIVATE=$host GIT_ALLOW_PROTOCOL=file \
-		GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$scratch/queen.git.insteadOf" GIT_CONFIG_VALUE_0=https://$host/queen
+	export GOPROXY GOMODCACHE=$scratch/modules GOPRIVATE=$host GIT_ALLOW_PROTOCOL=file:https \
+		GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$scratch/.insteadOf" GIT_CONFIG_VALUE_0=https://$host/
 	use_library from_git "$host/queen.git/clients/go"{,/otelqueen}"@$commit"
 }
 
