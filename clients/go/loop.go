@@ -205,10 +205,10 @@ func (l *loop) round() error {
 		l.hurry(time.Second)
 	}
 	// The server takes a long silence behind a pooler for a death, and a second session shows that the pooler lives.
-	// Only the wake of a call that has slept is sure to get one.
-	vouchIn := max(l.vouchedAt.Add(wakeInterval).Sub(sentAt), 500*time.Millisecond)
+	// A wake gets one only while the call sleeps, which in a stream of jobs is never for much longer than the pace.
+	var vouch *time.Timer
 	if l.main.isPooled {
-		l.hurry(vouchIn)
+		vouch = time.AfterFunc(max(time.Until(l.vouchedAt.Add(wakeInterval)), 10*time.Millisecond), l.wake)
 	}
 
 	var result waitResult
@@ -221,14 +221,14 @@ func (l *loop) round() error {
 		return queryJSON(ctx, l.main, &result, waitSQL,
 			l.id, l.queues, l.groups, slots, reportsJSON(reports), cmp.Or(interval(timeout), "0"), mustJSON(options))
 	})
+	if vouch != nil && !vouch.Stop() {
+		l.vouchedAt = time.Now()
+	}
 	if err == nil && len(result.Answers) != len(listed) {
 		err = fmt.Errorf("the server has answered %d of %d reports", len(result.Answers), len(listed))
 	}
 	if err != nil {
 		return err
-	}
-	if time.Since(sentAt) >= vouchIn {
-		l.vouchedAt = time.Now()
 	}
 	l.absorb(result, listed, reports, sentAt)
 	if result.Drained && wasIdle {
@@ -317,13 +317,17 @@ func (l *loop) call(timeout time.Duration, statements func(context.Context) erro
 		wakeAt = time.Now().Add(time.Millisecond)
 	}
 	for l.serve(done, wakeAt) {
-		select {
-		case l.wakes <- struct{}{}:
-		default:
-		}
+		l.wake()
 		wakeAt = time.Now().Add(wakeInterval)
 	}
 	return err
+}
+
+func (l *loop) wake() {
+	select {
+	case l.wakes <- struct{}{}:
+	default:
+	}
 }
 
 // sendWakes ends calls that sleep, by way of the second connection.
