@@ -117,12 +117,12 @@ def pooler_away(t: Trial) -> None:
 
 
 def blocked(t: Trial) -> None:
+    """A handler that cannot block its worker is only slow. Such a worker counts as crashed if it stands still."""
     with own_pooler(t) as pooler:
-        busy = t.add_worker(UNTUNED._replace(port=pooler.port))
+        t.add_worker(UNTUNED._replace(port=pooler.port))
         names = t.occupy("jobs-bystander", "jobs-blocking-once")
         t.add_worker(UNTUNED._replace(port=pooler.port))
-        with busy.frozen() if t.lacks("own handlers") or t.lacks("a witness") else contextlib.nullcontext():
-            t.let_pass(OUTAGE)
+        t.let_pass(OUTAGE)
         t.finish_once(names, f"a handler that blocks a pooled worker for {OUTAGE} s repeats and buries nothing")
 
 
