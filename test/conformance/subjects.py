@@ -28,7 +28,8 @@ LACKS = {
     "own handlers": dict.fromkeys(("program", *PLAIN_SQL), "the application's code runs behind a URL"),
     "retry defaults": dict.fromkeys(CELERY, "a task's own options decide on its retries"),
     "the queue's retries": dict.fromkeys(CELERY, "only Celery retries a task that has raised"),
-    "a framework's retries": dict.fromkeys(("program", *PYTHON, *NODE, "go", *PLAIN_SQL), "all its retries are queen's"),
+    "a framework's retries": dict.fromkeys(("program", *PYTHON, *NODE, "go", *PLAIN_SQL),
+                                           "all its retries are queen's"),
     "sending": dict.fromkeys(("program", *PYTHON, *NODE, *RAILS, *PLAIN_SQL),
                              "it has no chains, and handlers send on the application's connections"),
     "cron rules": dict.fromkeys(("program", *PLAIN_SQL), "rules are declared apart from the worker")

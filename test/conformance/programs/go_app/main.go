@@ -92,12 +92,16 @@ func deliver(ctx context.Context, delivery queen.Delivery, m message) error {
 	return reason
 }
 
-func runFlow(ctx context.Context, job queen.Job[message]) error {
-	task := queen.Task[message]{Queue: job.Queue}
+func deliverInStep(ctx context.Context, job queen.Job[message]) error {
 	_, err := queen.Step(ctx, "first", func(ctx context.Context) (bool, error) {
 		return true, deliver(ctx, job.Delivery, job.Args)
 	})
-	if err != nil {
+	return err
+}
+
+func runFlow(ctx context.Context, job queen.Job[message]) error {
+	task := queen.Task[message]{Queue: job.Queue}
+	if err := deliverInStep(ctx, job); err != nil {
 		return err
 	}
 	children := []queen.NewJob{task.With(job.Args.part("child1")), task.With(job.Args.part("child2"))}
@@ -112,7 +116,7 @@ func runFlow(ctx context.Context, job queen.Job[message]) error {
 
 // runChain sends the next job in a step, which outlasts an outage.
 func runChain(ctx context.Context, job queen.Job[message]) error {
-	if err := deliver(ctx, job.Delivery, job.Args); err != nil {
+	if err := deliverInStep(ctx, job); err != nil {
 		return err
 	}
 	_, err := queen.StepTx(ctx, "next", func(ctx context.Context, tx pgx.Tx) (string, error) {
