@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# codecs.sh: docs/reference/encryption.md, with whose codecs each library reads what the others wrote. Runs inside
-# tools/with_server.sh.
+# codecs.sh: docs/reference/encryption.md, with whose codecs each library reads the others' messages, jobs and signals. Runs
+# inside tools/with_server.sh.
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
@@ -16,6 +16,7 @@ status=0
 tools/need_npm.sh || status=$?
 if [ "$status" = 3 ] && [ -z "${CI:-}" ]; then skip "the packages of npm"; fi
 [ "$status" = 0 ] || die "the packages of the library for Node cannot be installed, or it does not compile"
+tools/need_go.sh >/dev/null || { [ -z "${CI:-}" ] && skip Go; } || die "Go cannot be installed"
 bin=$(tools/need_conda.sh)
 
 QUEUE_KEYS=$(printf '%064d,%064d' 1 2) DOCS_PYTHON=$bin/python LC_ALL=C.UTF-8 \
