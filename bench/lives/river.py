@@ -89,7 +89,7 @@ def stream_turn(server: StockServer, flags: list[str]) -> Figures:
         if "-river" in flags:
             server.execute(HISTORY, "VACUUM ANALYZE river_job")
         server.execute("CHECKPOINT")
-        app.send(RATE, 1 / RATE)  # connects, and prepares the statements
+        app.send(3 * RATE, 1 / RATE)  # River needs this long to open its connections and start its services
         time.sleep(SETTLING)
         meter = Meter(server, math.ceil(RATE * setting("SECONDS_EACH", TURN_SECONDS)))
         before = process_time(app.process.pid)
