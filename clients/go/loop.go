@@ -60,7 +60,7 @@ type loop struct {
 	more, hasFreedSlot bool
 
 	isStarted, isGreeted, isDeclared, mustDeclare, isLeaving bool
-	startedAt, declaredAt, vouchedAt, refusedAt              time.Time
+	startedAt, declaredAt, vouchAt, refusedAt                time.Time
 	trouble                                                  string
 }
 
@@ -208,7 +208,7 @@ func (l *loop) round() error {
 	// A wake gets one only while the call sleeps, which in a stream of jobs is never for much longer than the pace.
 	var vouch *time.Timer
 	if l.main.isPooled {
-		vouch = time.AfterFunc(max(time.Until(l.vouchedAt.Add(wakeInterval)), 10*time.Millisecond), l.wake)
+		vouch = time.AfterFunc(max(time.Until(l.vouchAt), 10*time.Millisecond), l.wake)
 	}
 
 	var result waitResult
@@ -222,7 +222,8 @@ func (l *loop) round() error {
 			l.id, l.queues, l.groups, slots, reportsJSON(reports), cmp.Or(interval(timeout), "0"), mustJSON(options))
 	})
 	if vouch != nil && !vouch.Stop() {
-		l.vouchedAt = time.Now()
+		// The wake may have just missed its call, so a new worker soon tries again.
+		l.vouchAt = time.Now().Add(min(time.Since(l.startedAt), wakeInterval))
 	}
 	if err == nil && len(result.Answers) != len(listed) {
 		err = fmt.Errorf("the server has answered %d of %d reports", len(result.Answers), len(listed))
