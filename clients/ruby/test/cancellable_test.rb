@@ -147,6 +147,22 @@ class CancellableTest < QueenTest
     end
   end
 
+  class SlowError < StandardError
+    # Another thread gets its turn while this is being saved.
+    def message = sleep(0.03) && super
+  end
+
+  test "two threads that clean up after a failure save it once" do
+    seen = @seen
+    enqueue do
+      queen.step(:ship) { raise SlowError }
+    rescue SlowError
+      %i[refund mail].map { |name| Thread.new { queen.step(name, transaction: false) { seen << name and nil } } }
+                     .each(&:join)
+    end
+    assert_equal [[], %i[mail refund]], [replay, all_seen.sort]
+  end
+
   test "a step that has failed and is then cancelled is replayed with both errors" do
     seen = @seen
     id = -> { @id }

@@ -14,6 +14,7 @@ module Queen
       @unsaved = []
       @counts = Hash.new(0)
       @saved = {}.compare_by_identity
+      @saving = Mutex.new
     end
 
     # Raises the error that an earlier run has saved for this call of the step, if there is one.
@@ -68,11 +69,14 @@ module Queen
     end
 
     def save_all(step = nil, round = nil, aside = nil)
-      while (name, error, failed_aside = @unsaved.first)
-        json = StepError.dump(*own_chain(error))
-        options = { aside: failed_aside || nil, next: ({ step:, round: } if step && !aside && !failed_aside) }
-        Transactions.stepping { |pool| @calls.save_failure(name, number(name), json, pool, **options) }
-        note_saved(*@unsaved.shift.first(2))
+      # Two threads would both save the first failure, and then drop the second unsaved.
+      @saving.synchronize do
+        while (name, error, failed_aside = @unsaved.first)
+          json = StepError.dump(*own_chain(error))
+          options = { aside: failed_aside || nil, next: ({ step:, round: } if step && !aside && !failed_aside) }
+          Transactions.stepping { |pool| @calls.save_failure(name, number(name), json, pool, **options) }
+          note_saved(*@unsaved.shift.first(2))
+        end
       end
     end
 
