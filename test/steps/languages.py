@@ -29,7 +29,7 @@ LACKS = {
 HANDLERS = """commit_in_step step_in_transaction wait_in_step caught_wait polling guard_clause result_types compensation
     three_tries alerting checkout pages branches siblings reminder two_items approval split part long_replay credit
     credit_in_step settle settle_late webhook forget count_steps place_order place_flow
-    no_cleanup cleanup hasty single_charge race shared_name generated""".split()
+    no_cleanup cleanup hasty single_charge race shared_name plain_refund generated""".split()
 PIECES = "pieces"   # the queue of the generated handlers' children, which the scenario ends
 
 

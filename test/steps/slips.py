@@ -200,6 +200,28 @@ def caught_failure(t: Shop) -> None:
     t.check(len(t.calls(job.order, "ship")) == 1, "the failed step does not run again", t.calls(job.order, "ship"))
 
 
+@needs("a worker")
+def unsaved_failure(t: Shop) -> None:
+    """Another delivery takes the job. That commits once the failure is being saved, so no heartbeat tells of it."""
+    order = t.new_order()
+    with contextlib.closing(t.connect()) as rival, rival.cursor() as cursor:
+        with t.holding(order, "ship"):
+            job = t.start("plain_refund", order, failing=("ship",))
+            t.reach_service(order, "ship")
+            cursor.execute("""SELECT queen.change_visibility(message_id, receipt, '1 ms')
+                FROM queen.messages WHERE message_id = %s; SELECT pg_sleep(0.002);
+                SELECT receipt::text FROM queen.dequeue('plain_refund')""", [job.id])
+            [(receipt,)] = cursor.fetchall()
+        t.wait_for("the failure is being saved", lambda: t.sql(
+            f"SELECT 1 FROM {SESSIONS} AND query ~ 'queen.save_step' AND wait_event_type = 'Lock'"))
+        rival.commit()
+    t.reach_service(order, "unwinding")
+    t.check(not t.calls(order, "refund"), "no step makes up for a failure that a lost job could not save")
+    t.outages(order)
+    t.sql("SELECT queen.postpone(%s, %s, '0')", job.id, receipt)
+    t.finishes(job, ["ship"], "the next delivery runs the failed step again")
+
+
 def repeated_failure(t: Shop) -> None:
     job = t.start("three_tries", failing=("ship",))
     t.reaches(job, "waiting", "cooling off")
@@ -553,7 +575,7 @@ def named_group(t: Shop) -> None:
 SCENARIOS = {scenario.__name__: scenario for scenario in (
     commit_in_step, step_in_transaction, job_transaction, event_transaction, step_in_job_transaction, step_keys,
     late_completion, failed_commit, wait_in_step, caught_wait, polling, guard_clause,
-    result_types, caught_failure, repeated_failure, uncaught_failure, escaped_failure,
+    result_types, caught_failure, unsaved_failure, repeated_failure, uncaught_failure, escaped_failure,
     several_waits, first_signal, shared_name, waiting_again, kept_signal, signal_by_key, missed_signal,
     plain_signal, renamed_signal,
     duplicate_flow, retried_child, no_children, long_list, progress, no_progress, failing_sibling,

@@ -116,6 +116,16 @@ worker.work('compensation', async (job) => {
   await job.sleep('cooling off', '1 day');
 });
 
+worker.work('plain_refund', async (job) => {
+  try {
+    await perform(job, 'ship');
+  } catch {
+    await job.step('refund', () => call(job.message, 'refund'));
+  } finally {
+    await call(job.message, 'unwinding');
+  }
+});
+
 worker.work('three_tries', async (job) => {
   for (let n = 0; n < 3; n++) {
     try {

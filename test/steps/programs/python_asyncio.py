@@ -150,6 +150,16 @@ async def compensation(job):
     await job.sleep_async("cooling off", DAY)
 
 
+@app.work("plain_refund")
+async def plain_refund(job):
+    try:
+        await perform(job, "ship")
+    except Unavailable:
+        await job.step_async("refund", lambda: call(job.message, "refund"))
+    finally:
+        await asyncio.shield(call(job.message, "unwinding"))    # the worker cancels the handler of a lost job
+
+
 @app.work("three_tries")
 async def three_tries(job):
     for _ in range(3):

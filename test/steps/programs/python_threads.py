@@ -149,6 +149,16 @@ def compensation(job):
     job.sleep("cooling off", DAY)
 
 
+@app.work("plain_refund")
+def plain_refund(job):
+    try:
+        perform(job, "ship")
+    except Unavailable:
+        job.step("refund", lambda: call(job.message, "refund"))
+    finally:
+        call(job.message, "unwinding")
+
+
 @app.work("three_tries")
 def three_tries(job):
     for _ in range(3):

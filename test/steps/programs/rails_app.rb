@@ -149,6 +149,16 @@ class CompensationJob < ApplicationJob
   end
 end
 
+class PlainRefundJob < ApplicationJob
+  def perform(order)
+    act(order, "ship")
+  rescue Unavailable
+    queen.step(:refund, transaction: false) { call(order, "refund") }
+  ensure
+    call(order, "unwinding")
+  end
+end
+
 class ThreeTriesJob < ApplicationJob
   def perform(order)
     return if 3.times.any? { suppress(Unavailable) { act(order, "ship") } }

@@ -40,7 +40,7 @@ export class Journal {
   private readonly passed = new Map<string, boolean>();
   private loading?: Promise<LoadedSteps>;
 
-  constructor(private readonly lease: JobLease, private readonly way: Way, private readonly lose: () => never) {}
+  constructor(private readonly lease: JobLease, private readonly way: Way, readonly lose: () => never) {}
 
   /** Finds a step as it was when the handler first asked for any, and gives the call its rank. */
   async recall(call: Call, name: string, expected: Outcomes, place?: Place): Promise<Step> {

@@ -99,9 +99,10 @@ export class StepFailures {
         // The server keeps no way for a failure that is aside.
         const way = nextCall && leadsTo(call, nextCall) ? { next } : { aside: call.isAside };
         const options = { failure, reset_attempts: call.hasOwnAttempts, ...way };
-        // If the job is lost, the next step finds that out.
-        await commits.saving({ step: name, failure },
+        const isSaved = await commits.saving({ step: name, failure },
           (receipt) => this.journal.calls.saveStep(receipt, name, stored, options));
+        // A repeated call finds its own failure. Otherwise the job is lost, and a step would learn that too late.
+        if (!isSaved && !isWritten(await this.journal.look(name, ['failed'], { failure }))) this.journal.lose();
         this.saved.set(error, name);
       }
     });

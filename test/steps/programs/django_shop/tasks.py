@@ -147,6 +147,16 @@ def compensation(order):
 
 
 @task
+def plain_refund(order):
+    try:
+        perform(order, "ship")
+    except Unavailable:
+        current_job().step("refund", lambda: call(order, "refund"), transaction=False)
+    finally:
+        call(order, "unwinding")
+
+
+@task
 def three_tries(order):
     for _ in range(3):
         with contextlib.suppress(Unavailable):

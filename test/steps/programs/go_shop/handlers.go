@@ -224,6 +224,13 @@ var handlers = map[string]func(ctx context.Context, j job) error{
 		}
 		return coolOff(ctx)
 	},
+	"plain_refund": func(ctx context.Context, j job) error {
+		err := perform(ctx, j, "ship")
+		if errors.Is(err, errUnavailable) {
+			_, err = queen.Step(ctx, "refund", func(ctx context.Context) (any, error) { return nil, call(ctx, j.Args, "refund", nil) })
+		}
+		return errors.Join(err, call(context.WithoutCancel(ctx), j.Args, "unwinding", nil))
+	},
 	"three_tries": func(ctx context.Context, j job) error {
 		for range 3 {
 			if err := perform(ctx, j, "ship"); !errors.Is(err, errUnavailable) {
