@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
-	"time"
 )
 
 // branch makes one call at a time: the handler, a function of Parallel, or the work of a step. Its context leads to it.
@@ -20,6 +19,8 @@ type branch struct {
 
 	// steps.mu guards these.
 	busyWith    string
+	names       []string // Those of steps.users that are its own.
+	refusals    int
 	isWaiting   bool
 	isCancelled bool // It has got ErrCancelled.
 	isRefused   bool // A call of it has ended the attempt, or has not run for that reason.
@@ -68,11 +69,11 @@ func enter(ctx context.Context, what string) (*branch, error) {
 		refusal = ErrWaiting
 	}
 	if refusal != nil {
-		s.refusals++
+		b.refusals++
 	} else if b.transaction == "" && busyWith == "" {
 		b.busyWith = what
 	}
-	refusals := s.refusals
+	refusals := b.refusals
 	s.mu.Unlock()
 
 	switch {
@@ -100,11 +101,12 @@ func (b *branch) leave() { b.steps.locked(func() { b.busyWith = "" }) }
 func (b *branch) adopt(inner *branch) {
 	b.isWaiting, b.isCancelled = b.isWaiting || inner.isWaiting, b.isCancelled || inner.isCancelled
 	b.isRefused = b.isRefused || inner.isRefused
-	for name, user := range b.steps.users {
-		if user == inner && b.isAside() {
-			b.steps.users[name] = b
-		} else if user == inner {
-			delete(b.steps.users, name)
+	for _, name := range inner.names {
+		b.use(name)
+	}
+	for i, debt := range b.steps.owed {
+		if debt.owner == inner {
+			b.steps.owed[i].owner = b
 		}
 	}
 	for _, failure := range b.steps.unsaved {
@@ -113,6 +115,8 @@ func (b *branch) adopt(inner *branch) {
 		}
 	}
 }
+
+func (b *branch) use(name string) { b.steps.users[name], b.names = b, append(b.names, name) }
 
 // call is a step or wait under way.
 type call struct {
@@ -126,6 +130,8 @@ type cancellableKey struct{}
 // Cancellable returns a context with which a new step, or a wait that has not ended, returns [ErrCancelled] once the job
 // is cancelled. From the first such call on, [Task.Cancel] lets the job clean up instead of ending it. Clean up with
 // the handler's own context, and then return nil or that error: the job ends as cancelled.
+//
+// The step that returns ErrCancelled may have had an effect in an earlier attempt, so the cleanup must cope with both.
 func Cancellable(ctx context.Context) context.Context {
 	return context.WithValue(ctx, cancellableKey{}, true)
 }
@@ -151,9 +157,6 @@ func perform(ctx context.Context, kind, name string, work func(c call) error) er
 	s.mu.Unlock()
 	if isKnown {
 		return err
-	} else if sqlState(err) == "54000" {
-		// Each retry would exceed the server's limit again.
-		err = Fail(err)
 	}
 	return s.refuse(err)
 }
@@ -165,27 +168,30 @@ func (c *call) arrive(isRepeatable bool) error {
 	c.Round = s.uses[c.Step] + 1
 	s.noteCalled(c.position)
 	isShared := s.users[c.Step] != nil && !c.isWithin(s.users[c.Step])
-	// The handler's own calls overlap with no other, and leaving them out keeps adopt quick.
-	if c.isAside() {
-		s.users[c.Step] = c.branch
-	}
+	c.use(c.Step)
 	if c.branch.isCancelled && !c.isCancellable {
 		s.skipped = ""
 	}
-	// Trying the failed step again is not going on.
-	isSeen := func(f *StepError) bool { return c.isWithin(f.owner) }
-	goesOn := slices.ContainsFunc(s.unsaved, func(f *StepError) bool { return isSeen(f) && f.Step != c.Step })
 	s.mu.Unlock()
 
 	switch {
-	case c.Step == "" || c.Step == "needs":
-		return fmt.Errorf("a step cannot be named %q", c.Step)
+	case c.Step == "" || c.Step == "needs" || len(c.Step) > 255:
+		return fmt.Errorf("a step cannot be named %q; a name has 1 to 255 bytes, and is not \"needs\"", c.Step)
 	case isShared:
 		return failf("two functions of Parallel use the name %q, so a replay could swap them; give each its own", c.Step)
 	case c.Round > 1 && !isRepeatable:
 		return fmt.Errorf("step %q is repeated; in a loop, add the index to its name", c.Step)
 	}
-	return s.saveFailures(func(f *StepError) bool { return goesOn && isSeen(f) }, c.branch, c.position)
+	return c.goOn(c.position)
+}
+
+// goOn saves the failures that the branch has seen. Trying the failed step again is not going on.
+func (b *branch) goOn(next position) error {
+	s, goesOn := b.steps, false
+	s.locked(func() {
+		goesOn = slices.ContainsFunc(s.unsaved, func(f *StepError) bool { return b.isWithin(f.owner) && f.Step != next.Step })
+	})
+	return s.saveFailures(func(f *StepError) bool { return goesOn && b.isWithin(f.owner) }, b, next)
 }
 
 // noteCalled needs s.mu to be held.
@@ -201,33 +207,13 @@ func (s *steps) noteCalled(p position) {
 // withdraw lets the code make this call again.
 func (c *call) withdraw() { c.steps.locked(func() { c.steps.uses[c.Step] = c.Round - 1 }) }
 
-// approach comes before a step or wait that is not written. Nothing new may begin while the run owes a call, to which
-// another branch may still be on its way.
+// approach comes before a step or wait that is not written. Nothing new may begin while the run owes a call.
 func (c *call) approach(isOnWay bool) error {
 	s, test := c.steps, c.steps.lease.host.test
-	var err error
-	isPaused := false
+	err := context.Cause(s.ctx)
 	// A step around this one has begun already.
-	for deadline := time.Now().Add(10 * time.Minute); isOnWay && c.step == ""; {
-		var isLast bool
-		s.locked(func() {
-			if err = s.refusal; err == nil {
-				err = s.divergence(fmt.Sprintf("%q", c.position.String()))
-			}
-			if err != nil && !isPaused {
-				isPaused, s.active = true, s.active-1
-			}
-			isLast = s.active == 0 || s.refusal != nil
-		})
-		if err == nil || isLast || time.Now().After(deadline) || s.ctx.Err() != nil {
-			break
-		}
-		test.yield()
-		time.Sleep(5 * time.Millisecond)
-		test.resume()
-	}
-	if isPaused {
-		s.locked(func() { s.active++ })
+	if err == nil && isOnWay && c.step == "" {
+		s.locked(func() { err = cmp.Or(s.refusal, s.divergence(c.branch, fmt.Sprintf("%q", c.position.String()))) })
 	}
 	if err != nil || test == nil {
 		return err

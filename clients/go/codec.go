@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
+	"slices"
 )
 
 // Codec encrypts or otherwise transforms messages, results, steps and signals, so that the server never sees them.
@@ -49,8 +51,16 @@ func encodeJSON(codec Codec, value any) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if v := reflect.Indirect(reflect.ValueOf(value)); string(plain) == "{}" && v.Kind() == reflect.Struct && !v.IsZero() &&
+		!slices.ContainsFunc(reflect.VisibleFields(v.Type()), reflect.StructField.IsExported) {
+		return "", fmt.Errorf("a %T has no exported fields, so it would arrive empty", value)
+	}
 	if sealed, err := seal(codec, plain, false); sealed != "" || err != nil {
 		return sealed, err
+	}
+	// The server would refuse it only later, or abort the caller's transaction.
+	if bytes.Contains(plain, []byte(`\u0000`)) && bytes.Contains(bytes.ReplaceAll(plain, []byte(`\\`), nil), []byte(`\u0000`)) {
+		return "", errors.New("a string has a NUL, which PostgreSQL cannot store in JSON; use a []byte")
 	}
 	return string(plain), nil
 }
@@ -62,7 +72,7 @@ func seal(codec Codec, plain []byte, isBytes bool) (string, error) {
 	}
 	encoded, err := codec.Encode(plain)
 	if err != nil {
-		return "", fmt.Errorf("could not encode with codec %q: %w", codec.Name(), err)
+		return "", &codecError{"encode", codec.Name(), fmt.Sprintf("Encode returned a %T", err), err}
 	}
 	switch {
 	case encoded == nil:
@@ -91,12 +101,12 @@ func envelopeIn(stored []byte) (sealed envelope, ok bool) {
 
 // codecError has the codec's error as its cause, but does not quote it, since it may quote a key.
 type codecError struct {
-	codec, reason string
-	cause         error
+	verb, codec, reason string
+	cause               error
 }
 
 func (e *codecError) Error() string {
-	return fmt.Sprintf("could not decode the message with codec %.255q: %s", e.codec, e.reason)
+	return fmt.Sprintf("could not %s the message with codec %.255q: %s", e.verb, e.codec, e.reason)
 }
 
 func (e *codecError) Unwrap() error { return e.cause }
@@ -108,15 +118,15 @@ func (sealed envelope) open(codec Codec) ([]byte, error) {
 	}
 	switch {
 	case codec == nil:
-		return nil, &codecError{codec: sealed.Codec, reason: "no codec is configured"}
+		return nil, &codecError{verb: "decode", codec: sealed.Codec, reason: "no codec is configured"}
 	case codec.Name() != sealed.Codec:
-		return nil, &codecError{codec: sealed.Codec, reason: fmt.Sprintf("the configured codec is %q", codec.Name())}
+		return nil, &codecError{verb: "decode", codec: sealed.Codec, reason: fmt.Sprintf("the configured codec is %q", codec.Name())}
 	case encoded == nil:
-		return nil, &codecError{codec: sealed.Codec, reason: "it is not valid base64"}
+		return nil, &codecError{verb: "decode", codec: sealed.Codec, reason: "it is not valid base64"}
 	}
 	plain, err := codec.Decode(*encoded)
 	if err != nil {
-		return nil, &codecError{sealed.Codec, fmt.Sprintf("Decode returned a %T", err), err}
+		return nil, &codecError{"decode", sealed.Codec, fmt.Sprintf("Decode returned a %T", err), err}
 	}
 	return plain, nil
 }
@@ -156,7 +166,7 @@ func decodeJSON(codec Codec, stored []byte, target any) error {
 	}
 	// The parser's error can quote the plaintext, and errors are not encrypted.
 	if err := unmarshal(plain, target); err != nil {
-		return &codecError{sealed.Codec, fmt.Sprintf("the decoded bytes do not fit a %T", target), err}
+		return &codecError{"decode", sealed.Codec, fmt.Sprintf("the decoded bytes do not fit a %T", target), err}
 	}
 	return nil
 }

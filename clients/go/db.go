@@ -152,6 +152,8 @@ func sqlState(err error) string {
 func explain(err error) error {
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
 	switch {
+	case errors.Is(err, pgx.ErrTxClosed):
+		return fmt.Errorf("%w: it was committed or rolled back before this call", err)
 	case !ok:
 		return err
 	case pgErr.Code == "3F000":
@@ -159,7 +161,7 @@ func explain(err error) error {
 	case pgErr.Code == "42883" && strings.Contains(pgErr.Message, "queen."):
 		return fmt.Errorf("%w; %s", err, needsUpdate)
 	case pgErr.Code == "42501" && pgErr.Hint == "":
-		return fmt.Errorf("%w; an admin can call queen.grant_producer or queen.grant_consumer for this role", err)
+		return fmt.Errorf("%w; the role lacks what queen.grant_producer, queen.grant_consumer, queen.grant_reader or queen.grant_admin gives", err)
 	case pgErr.Hint != "":
 		return fmt.Errorf("%w: %s", err, pgErr.Hint)
 	}

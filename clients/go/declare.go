@@ -46,11 +46,13 @@ type cronJobOptions struct {
 	DedupKey    string   `json:"dedup_key,omitempty"`
 }
 
-// Cron makes the worker declare a rule that enqueues a job of this task, with its Defaults, on a schedule such as
-// "30 2 * * *". The server fires the rule, once however many workers there are, and also while none runs. It is deleted
+// Cron makes the worker declare a rule that enqueues a job of this task on a schedule such as "30 2 * * *". Of the task's
+// Defaults, the delays, DedupWindow and OnDuplicate do not apply.
+//
+// The server fires the rule, once however many workers there are, and also while none runs. It is deleted
 // when a worker of the same Application starts without it.
 func (t Task[A]) Cron(w *Worker, name, schedule string, args A, options ...CronOptions) {
-	o, job := last(options), t.Defaults
+	o, job := last(options), t.options(nil)
 	stored, err := encodeMessage(t.Codec, args)
 	w.change(func() error {
 		if err != nil {

@@ -102,6 +102,12 @@ func (j Job[A]) Complete(ctx context.Context, tx DB) error {
 	if err := j.steps.checkCompletion(ctx); err != nil {
 		return err
 	}
+	if b := branchOf(ctx); b != nil && b.transaction != "" {
+		if _, isOwn := tx.(*guardedTx); isOwn {
+			return nil // WorkTx will do it.
+		}
+		return j.steps.refuse(failf("WorkTx completes the job in its own transaction; to use another, call Work instead"))
+	}
 	return j.lease.complete(ctx, tx)
 }
 

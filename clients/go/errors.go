@@ -54,13 +54,29 @@ func Postpone(delay time.Duration, reason error) error { return choose("postpone
 // failf describes a mistake in the handler's code that each retry would repeat.
 func failf(format string, args ...any) error { return Fail(fmt.Errorf(format, args...)) }
 
-// outcomeOf returns what an error makes of its message.
-func outcomeOf(err error) string {
-	if c, ok := errors.AsType[*chosen](err); ok {
-		return c.outcome
+// choiceIn returns what an error makes of its message. Of joined errors the gravest counts, so that a postponement
+// hides no failure.
+func choiceIn(err error) *chosen {
+	switch err := err.(type) {
+	case *chosen:
+		return err
+	case interface{ Unwrap() error }:
+		return choiceIn(err.Unwrap())
+	case interface{ Unwrap() []error }:
+		var gravest *chosen
+		for _, inner := range err.Unwrap() {
+			if c := choiceIn(inner); gravest == nil || gravest.outcome == "postpone" || c.outcome == "fail" {
+				gravest = c
+			}
+		}
+		if gravest != nil {
+			return gravest
+		}
 	}
-	return "retry"
+	return &chosen{outcome: "retry"}
 }
+
+func outcomeOf(err error) string { return choiceIn(err).outcome }
 
 // PanicError is what middleware gets from a handler that has panicked. That fails one attempt.
 type PanicError struct {
@@ -70,19 +86,24 @@ type PanicError struct {
 
 func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v\n%s", e.Value, e.Stack) }
 
-// safely turns a panic of work into its error.
+// safely turns a panic of work into its error. So it does with that of the error's methods, as for a nil pointer.
 func safely(work func() error) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
 			err = &PanicError{value, debug.Stack()}
 		}
 	}()
-	return work()
+	err = work()
+	walk(err, func(err error) bool {
+		_ = err.Error()
+		return true
+	})
+	return err
 }
 
 var errGoexit = errors.New("the handler has called runtime.Goexit")
 
-// describe returns an error's text as the server can store it. Unlike err.Error(), it survives a nil pointer.
+// describe returns an error's text as the server can store it.
 func describe(err error) string {
 	const maxLength = 16_000
 	return strings.ReplaceAll(fmt.Sprintf("%.*v", maxLength, err), "\x00", "\uFFFD")

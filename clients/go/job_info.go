@@ -66,7 +66,7 @@ func (r Result) Decode(target any) error {
 // jobRow selects a row of the type queen.job, named job, as JSON.
 const jobRow = `to_jsonb(job) || jsonb_build_object('payload', encode(job.payload, 'base64'))`
 
-// Get returns a job of this task in any state.
+// Get returns a job of the task's queue in any state. If its arguments do not fit A, it returns the rest with the error.
 func (t Task[A]) Get(ctx context.Context, db DB, id string) (JobInfo[A], error) {
 	jobs, err := t.jobs(ctx, db, "queen.get_job($1, $2::uuid) job", jobID(id))
 	if err == nil && len(jobs) == 0 {
@@ -76,7 +76,7 @@ func (t Task[A]) Get(ctx context.Context, db DB, id string) (JobInfo[A], error) 
 }
 
 // Pending returns the jobs of this task that are scheduled, ready, retrying or waiting. It reads the whole queue, so
-// it is meant for tests and tools, and needs the reader or consumer privilege.
+// it is meant for tests and tools, and needs the reader privilege.
 func (t Task[A]) Pending(ctx context.Context, db DB) ([]JobInfo[A], error) {
 	if exists, err := queueExists(ctx, db, t.Queue); !exists {
 		return nil, wrap(err, "list the jobs of", t.Queue)
@@ -114,7 +114,7 @@ func (t Task[A]) jobs(ctx context.Context, db DB, from, argument string) ([]JobI
 		// A sender may have set this header to anything.
 		_ = json.Unmarshal([]byte(mustJSON(row.Headers["queen_progress"])), &jobs[i].Progress)
 		if jobs[i].Args, err = decodeMessage[A](t.Codec, content{string(row.Message), row.Payload}); err != nil {
-			return nil, err
+			return jobs[:i+1], err
 		}
 	}
 	return jobs, nil

@@ -63,6 +63,8 @@ type stepQuery struct {
 
 // query runs a statement whose first three parameters are the receipt, and returns the steps that it has checked.
 func (s *steps) query(statement string, args ...any) (value string, checked []stepName, err error) {
+	s.querying.Lock()
+	defer s.querying.Unlock()
 	err = s.lease.outlasting(s.ctx, func() (err error) {
 		var receipt []any
 		receipt, checked = s.lease.receipt()
@@ -186,18 +188,27 @@ func (s *steps) saveFailures(isChosen func(*StepError) bool, from *branch, next 
 		if from != nil && from.step == "" && f.origin.step == "" {
 			options.Aside, options.Next = false, &next
 		}
-		stored, err := encodeJSON(s.codec, f.copy)
-		if err != nil {
-			return err
+		// No other branch may go on either, though it finds nothing left to save.
+		if err := safely(func() error { return s.saveFailure(f, options) }); err != nil {
+			return s.refuse(err)
 		}
-		// If the job is lost, the next step finds that out.
-		isSaved, checked, err := s.query(saveSQL, f.Step, stored, mustJSON(options))
-		if err != nil {
-			return err
-		} else if isSaved != "true" {
-			checked = nil
-		}
-		s.noteSaved(stepName{f.Step, f.number}, checked)
 	}
 	return nil
+}
+
+func (s *steps) saveFailure(f *StepError, options saveOptions) error {
+	stored, err := encodeJSON(s.codec, f.copy)
+	if err != nil {
+		return err
+	}
+	isSaved, checked, err := s.query(saveSQL, f.Step, stored, mustJSON(options))
+	if err == nil && isSaved != "true" {
+		// A repeated call has saved it, or else the job is lost. A plain step would learn that only after its work.
+		checked = nil
+		_, err = s.look(f.Step, stepQuery{Failure: f.number}, "failed", "cancelled")
+	}
+	if err == nil {
+		s.noteSaved(stepName{f.Step, f.number}, checked)
+	}
+	return err
 }

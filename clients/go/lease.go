@@ -192,6 +192,15 @@ func start(work func() error) <-chan error {
 
 // attempt calls the handler once, within its time limit. It returns false if it has abandoned that call.
 func (d *lease) attempt(h handler, delivery *Delivery, stored content) (outcome report, isIdle bool) {
+	// The wait for a connection costs neither time nor an attempt.
+	release := func() {}
+	if h.hasTransaction {
+		var err error
+		if release, err = d.host.admit(d.ctx); err != nil || d.host.stopping.Load() {
+			release()
+			return report{Outcome: "requeue"}, true
+		}
+	}
 	ctx := d.ctx
 	if limit := cmp.Or(h.timeLimit, d.TimeLimitMS.duration()); limit > 0 {
 		var cancel context.CancelFunc
@@ -210,13 +219,21 @@ func (d *lease) attempt(h handler, delivery *Delivery, stored content) (outcome 
 	d.current.Store(&logged)
 
 	next := func(ctx context.Context) error {
-		return safely(func() error { return h.call(ctx, *delivery, stored) })
+		err := safely(func() error { return h.call(ctx, *delivery, stored) })
+		if s != nil {
+			// The handler may only have got ErrWaiting for the error that fails its attempt.
+			err = cmp.Or(s.exitError(), err)
+		}
+		return err
 	}
 	for _, middleware := range slices.Backward(d.host.config.Middleware) {
 		inner := next
 		next = func(ctx context.Context) error { return middleware(ctx, *delivery, inner) }
 	}
-	ended := start(func() error { return next(ctx) })
+	ended := start(func() error {
+		defer release()
+		return next(ctx)
+	})
 	var err error
 	select {
 	case err = <-ended:
@@ -229,7 +246,10 @@ func (d *lease) attempt(h handler, delivery *Delivery, stored content) (outcome 
 		// A handler that returns after its context has ended may have done only a part of its work.
 		return outcomeOfInterruption(ctx), true
 	case s != nil:
-		return s.conclude(err), true
+		// This runs the application's code too: its codec, and the methods of its errors.
+		if err = safely(func() error { outcome = s.conclude(err); return nil }); err == nil {
+			return outcome, true
+		}
 	case err == nil:
 		err = d.checkAck(ctx, delivery.Offset)
 	}
@@ -279,16 +299,11 @@ func outcomeFor(err error) report {
 	if err == nil {
 		return report{Outcome: "complete"}
 	}
-	outcome := report{Outcome: "retry", Error: describe(err), cause: err}
-	// The methods of an error are the application's code, and may get a nil pointer.
-	_ = safely(func() error {
-		if c, ok := errors.AsType[*chosen](err); ok {
-			if outcome.Outcome = c.outcome; c.delay != nil {
-				outcome.Delay = new(max(*c.delay, 0).Seconds())
-			}
-		}
-		return nil
-	})
+	choice := choiceIn(err)
+	outcome := report{Outcome: choice.outcome, Error: describe(err), cause: err}
+	if choice.delay != nil {
+		outcome.Delay = new(max(*choice.delay, 0).Seconds())
+	}
 	return outcome
 }
 

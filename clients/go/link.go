@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -37,7 +38,6 @@ func (l *link) open(ctx context.Context) (err error) {
 		}
 	}
 	config.Tracer, config.OnNotice = nil, l.onNotice
-	config.RuntimeParams["client_encoding"] = "UTF8"
 	config.StatementCacheCapacity = 32
 	// This holds for each host of a list. One that has vanished would otherwise use up the time of all.
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, 10*time.Second)
@@ -60,6 +60,10 @@ func (l *link) open(ctx context.Context) (err error) {
 
 	if l.config.AfterConnect != nil {
 		err = l.config.AfterConnect(ctx, l.conn)
+	}
+	// pgx sends UTF-8 whatever the encoding, so the pool's connections would garble what these read.
+	if encoding := l.conn.PgConn().ParameterStatus("client_encoding"); err == nil && encoding != "UTF8" && encoding != "SQL_ASCII" {
+		err = fmt.Errorf("the pool's connections use the encoding %s; add client_encoding=UTF8 to their settings", encoding)
 	}
 	if err == nil {
 		// A pooler makes up the process id that it announces, and would pass the setting on to other clients.

@@ -114,24 +114,3 @@ func splitIDs(list string) []string {
 	}
 	return strings.Split(list, ",")
 }
-
-// Change is the message of a captured table, whose rows have the type Row.
-type Change[Row any] struct {
-	// Op is "c" (inserted), "u" (updated), "r" (sent as it is), "d" (deleted), "t" (truncated), or "e", which asks
-	// you to empty your copy.
-	Op string `json:"op"`
-	// Before has the key of a row that is updated or deleted.
-	Before *Row `json:"before"`
-	// After is the row, unless Op is "d", "t" or "e".
-	After  *Row         `json:"after"`
-	Source ChangeSource `json:"source"`
-}
-
-// ChangeSource says where a [Change] comes from.
-type ChangeSource struct {
-	Schema string `json:"schema"`
-	Table  string `json:"table"`
-	TxID   int64  `json:"txId"`
-	// Actor is set if the capture has that option.
-	Actor string `json:"actor,omitempty"`
-}

@@ -98,6 +98,11 @@ func (l *loop) logOutcome(d *lease, outcome report) {
 	switch outcome.Outcome {
 	case "retry":
 		l.log.Warn("an attempt has failed", d.attrs("error", outcome.Error)...)
+	case "postpone":
+		// Only a job of an unknown type is postponed without having come to a handler.
+		if d.current.Load() == nil {
+			l.logProblem("jobs are postponed", problem{sourceName: d.sourceName, SQLState: "42883", Message: outcome.Error})
+		}
 	case "fail":
 		l.log.Error("a message has failed for good", d.attrs("error", outcome.Error)...)
 	}

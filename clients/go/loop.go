@@ -254,7 +254,12 @@ func (l *loop) offer() int {
 	}
 	for _, s := range l.Worker.sources {
 		own := limit{sourceName: s.sourceName}
-		if most := l.config.Queues[s.Queue].Slots; most > 0 {
+		most := l.config.Queues[s.Queue].Slots
+		// More would only wait for a connection, and keep other queues from their slots and other workers from the jobs.
+		if !s.hasPlainHandler {
+			most = min(cmp.Or(most, l.config.Slots), 2*cap(l.transactions))
+		}
+		if most > 0 {
 			own.Slots = new(min(most-l.load[s], maxSlots))
 			l.more = l.more || *own.Slots == 0
 		}

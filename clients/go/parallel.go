@@ -3,6 +3,7 @@ package queen
 import (
 	"context"
 	"errors"
+	"sync"
 )
 
 // Parallel runs the functions side by side, each of which may have steps and waits with the context that it gets. It
@@ -11,54 +12,47 @@ import (
 // Use it instead of goroutines, whose order a replay could not repeat. Within the work of a step, those are fine.
 func Parallel(ctx context.Context, functions ...func(ctx context.Context) error) error {
 	b, err := enter(ctx, "Parallel")
-	if err != nil || len(functions) == 0 {
-		if err == nil {
-			b.leave()
-		}
+	if err != nil {
 		return err
 	}
 	defer b.leave()
-	s, test := b.steps, b.steps.lease.host.test
-	branches, ends := make([]*branch, len(functions)), make([]<-chan error, len(functions))
-	left := len(functions)
-	s.locked(func() { s.active += left - 1 })
-	test.yield()
-	for i, function := range functions {
-		branches[i] = &branch{steps: s, parent: b, step: b.step, isCancelled: b.isCancelled}
-		ends[i] = start(func() error {
-			test.resume()
-			defer test.yield()
-			// The last one to end hands its count back to b.
-			defer s.locked(func() {
-				if left--; left > 0 {
-					s.active--
-				}
-			})
-			return function(branches[i].into(ctx))
-		})
+	s := b.steps
+	// This counts as the next call, since any branch may make the first one.
+	fork := position{"queen.Parallel", 1}
+	s.locked(func() { s.noteCalled(fork) })
+	if err := b.goOn(fork); err != nil {
+		return err
 	}
 
-	var errs []error
-	var failure error // Of a branch that has failed for the first time, and that another attempt may repair.
-	for i, ended := range ends {
-		err := <-ended
+	// No failure may pass to b while a branch runs, whose next step would count as going on after it.
+	branches, errs := make([]*branch, len(functions)), make([]error, len(functions))
+	var running sync.WaitGroup
+	for i, function := range functions {
+		branches[i] = &branch{steps: s, parent: b, step: b.step, isCancelled: b.isCancelled}
+		running.Go(func() { errs[i] = <-start(func() error { return function(branches[i].into(ctx)) }) })
+		// All branches would share the test's connection.
+		if s.lease.host.test != nil {
+			running.Wait()
+		}
+	}
+	running.Wait()
+	var failures []error // Of the branches that have failed for the first time, and that another attempt may repair.
+	for i, err := range errs {
 		if _, isPanic := err.(*PanicError); isPanic || err == errGoexit && !branches[i].isWaiting {
 			_ = s.refuse(err)
 		}
 		s.locked(func() {
 			if !branches[i].isWaiting && err != nil && !isCancellation(err) && !isSettled(err) {
-				failure = errors.Join(failure, err)
+				failures = append(failures, err)
 			}
 			b.adopt(branches[i])
 		})
-		errs = append(errs, err)
 	}
-	test.resume()
 
 	// The handler cannot deal with an error while a branch waits, since that branch would go on in a replay.
 	switch {
-	case b.isWaiting && failure != nil:
-		return s.refuseAs(failure, ErrWaiting)
+	case b.isWaiting && failures != nil:
+		return s.refuseAs(errors.Join(failures...), ErrWaiting)
 	case b.isWaiting:
 		return ErrWaiting
 	}

@@ -3,7 +3,6 @@ package queen
 // This file has the state of a job's steps during one run, and decides how that run ends.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +22,8 @@ type steps struct {
 	loaded loadedSteps
 	// saving lets no branch go on until the failures so far are saved.
 	saving sync.Mutex
+	// querying lets each statement vouch for those before it, and leaves the other connections to other jobs.
+	querying sync.Mutex
 
 	mu       sync.Mutex
 	uses     map[string]int     // How often each name is in use. Only that of a signal may be repeated.
@@ -34,14 +35,11 @@ type steps struct {
 	waits    []wait
 	// exit fails the attempt, whatever the handler returns, and refusal is what each further call gets.
 	exit, refusal error
-	refusals      int
 	mustRequeue   bool
 	hasSaved      bool
 	isCancelled   bool
 	// skipped is a cancellable step that came after the cancellation, unless a step or wait outside has followed it.
 	skipped string
-	// active counts the branches that neither wait for others nor have ended.
-	active int
 }
 
 // position is a step, or the nth wait for a name.
@@ -61,10 +59,12 @@ func (p position) String() string {
 type debt struct {
 	failed string
 	next   position
+	// The branches within owner begin nothing new until the call is made. Without one, any branch may yet make it.
+	owner *branch
 }
 
 func newSteps(ctx context.Context, d *lease, codec Codec) *steps {
-	s := &steps{lease: d, ctx: ctx, codec: codec, active: 1}
+	s := &steps{lease: d, ctx: ctx, codec: codec}
 	s.root.steps = s
 	return s
 }
@@ -77,7 +77,13 @@ func (s *steps) locked(change func()) {
 
 // refuse fails the attempt with err. Only the failure of a step's own work is replayed, so a handler must not act on
 // any other error: no further step runs.
-func (s *steps) refuse(err error) error { return s.refuseAs(err, err) }
+func (s *steps) refuse(err error) error {
+	// Each retry would exceed the server's limit again.
+	if sqlState(err) == "54000" {
+		err = Fail(err)
+	}
+	return s.refuseAs(err, err)
+}
 
 func (s *steps) refuseAs(err, shown error) error {
 	s.mu.Lock()
@@ -99,14 +105,15 @@ func (s *steps) exitError() (err error) {
 	return err
 }
 
-// divergence returns the error for a run that goes on elsewhere while it still owes a call. s.mu must be held.
-func (s *steps) divergence(instead string) error {
-	if len(s.owed) == 0 {
+// divergence returns the error for a branch that goes on elsewhere while it still owes a call. s.mu must be held.
+func (s *steps) divergence(b *branch, instead string) error {
+	i := slices.IndexFunc(s.owed, func(d debt) bool { return !b.isAside() || b.isWithin(d.owner) })
+	if i < 0 {
 		return nil
 	}
 	return failf("after the failure of step %q, an earlier run went on to %q, but this one to %s\n"+
 		"Branch only on what a saved error keeps, put conditions that steps change inside steps, and guard new or "+
-		"removed steps with HadPassed. Then retry the job.", s.owed[0].failed, s.owed[0].next.String(), instead)
+		"removed steps with HadPassed. Then retry the job.", s.owed[i].failed, s.owed[i].next.String(), instead)
 }
 
 // unfinished returns why the job may not complete yet, if it is in the wrong place. s.mu must be held.
@@ -115,7 +122,7 @@ func (s *steps) unfinished() error {
 		return failf("step %q has a cancellable context, so the cancellation has skipped it\n"+
 			"Clean up with the handler's own context. Then retry the job.", s.skipped)
 	}
-	return s.divergence("its end")
+	return s.divergence(&s.root, "its end")
 }
 
 // checkCompletion comes before the handler completes the job in its own transaction.
@@ -139,11 +146,8 @@ func (s *steps) checkCompletion(ctx context.Context) (err error) {
 var errHandlerEnded = errors.New("queen: the job's handler has returned")
 
 // conclude returns the outcome of a run whose handler has returned err. The outcome "waiting" needs no report.
-func (s *steps) conclude(err error) (outcome report) {
-	// The methods of an error are the application's code, and may get a nil pointer.
-	if panicked := safely(func() error { outcome = s.outcomeAfter(err); return nil }); panicked != nil {
-		return outcomeFor(cmp.Or(err, panicked))
-	}
+func (s *steps) conclude(err error) report {
+	outcome := s.outcomeAfter(err)
 	if s.ctx.Err() != nil {
 		return outcomeOfInterruption(s.ctx)
 	}
@@ -151,12 +155,12 @@ func (s *steps) conclude(err error) (outcome report) {
 }
 
 func (s *steps) outcomeAfter(err error) report {
-	s.mu.Lock()
-	s.refusal = errHandlerEnded
-	isSuspended := s.exit == nil && (len(s.waits) > 0 || s.mustRequeue)
-	err = s.overrule(err)
-	hasSaved := s.hasSaved
-	s.mu.Unlock()
+	var isSuspended, hasSaved bool
+	s.locked(func() {
+		s.refusal = errHandlerEnded
+		isSuspended, hasSaved = s.exit == nil && (len(s.waits) > 0 || s.mustRequeue), s.hasSaved
+		err = s.overrule(err)
+	})
 
 	switch test := s.lease.host.test; {
 	case isSuspended:

@@ -193,7 +193,9 @@ func TestBadValues(t *testing.T) {
 		equal(f, commit(), nil)
 		equal(f, f.text("SELECT message FROM queen.list_jobs('@')")+f.events("message"), "")
 
-		hasState(f, errorOf(task.Enqueue(f.ctx, db, "\x00")), "22P05")
+		contains(f, errorOf(task.Enqueue(f.ctx, db, "\\\x00")), "has a NUL")
+		contains(f, errorOf(task.Enqueue(f.ctx, db, struct{ hidden int }{1})), "no exported fields")
+		must(task.Enqueue(f.ctx, db, `\u0000`))(f)
 		hasState(f, errorOf(queen.Task[int]{Queue: log.Queue}.Enqueue(f.ctx, db, 1)), "42809")
 		hasState(f, errorOf(queen.Log[int]{Queue: task.Queue}.Push(f.ctx, db, 1)), "42809")
 		contains(f, errorOf(queen.Task[int]{}.Enqueue(f.ctx, db, 1)), "queue")
@@ -389,4 +391,17 @@ func TestNumbersOf64Bits(t *testing.T) {
 		equal(f, job.Headers["h"], want.Any)
 		equal(f, f.events("message ->> 'Unsigned'"), "18446744073709551615")
 	})
+}
+
+func TestADedupKeyCountsForItsTask(t *testing.T) {
+	f := setup(t)
+	invoice, mail := newTask[int](f), queen.Task[int]{Queue: f.name, Type: "mail"}
+	invoice.Type = "invoice"
+	shared := queen.Task[int]{Queue: f.name, Type: "other", SharedDedupKeys: true}
+	order := queen.Options{DedupKey: "17"}
+	must(invoice.Enqueue(f.ctx, f.pool, 1, order))(f)
+	ids := must(queen.EnqueueAll(f.ctx, f.pool, mail.With(2, order), invoice.With(3, order), shared.With(4, queen.Options{DedupKey: "mail:17"})))(f)
+	equal(f, f.text("SELECT message FROM queen.list_jobs('@') ORDER BY 1"), "1; 2")
+	must(mail.Signal(f.ctx, f.pool, "17", "s", 1))(f)
+	equal(f, f.text("SELECT step FROM queen.list_steps('@', $1)", ids[0]), "s")
 }

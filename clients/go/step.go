@@ -34,7 +34,7 @@ func Step[T any](ctx context.Context, name string, work func(ctx context.Context
 // StepTx is like [Step], but the writes on tx commit with the step, so they take effect exactly once. The work cannot
 // have steps or waits.
 func StepTx[T any](ctx context.Context, name string, work func(ctx context.Context, tx pgx.Tx) (T, error), options ...StepOptions) (T, error) {
-	return step(ctx, name, last(options), (*host).begin,
+	return step(ctx, name, last(options), (*host).beginStep,
 		func(ctx context.Context, tx *transaction) (T, error) { return work(ctx, tx.DB.(pgx.Tx)) })
 }
 
@@ -131,9 +131,16 @@ func (r *stepRun) replayFailure(failure *StepError) error {
 	}
 	s.locked(func() {
 		s.failures[r.Step] = failure.number
-		for _, next := range saved.Then {
+		for i, next := range saved.Then {
+			owed := debt{failed: r.Step, next: next}
+			// The first is this branch's next call. The others are children of any branch, or steps of the handler itself.
+			if i == 0 && saved.Outcome == "failed" {
+				owed.owner = r.branch
+			} else if s.loaded.byKey[savedKey{position: next}].Kind == "saved" {
+				owed.owner = &s.root
+			}
 			if !s.called[next] {
-				s.owed = append(s.owed, debt{r.Step, next})
+				s.owed = append(s.owed, owed)
 			}
 		}
 	})
@@ -177,11 +184,8 @@ func (r *stepRun) workAndSave(ctx context.Context, failure *StepError) (json.Raw
 	s, d := r.steps, r.steps.lease
 	var tx *transaction
 	if r.open != nil {
-		err := d.outlasting(s.ctx, func() (err error) {
-			tx, err = r.open(d.host, s.ctx)
-			return err
-		})
-		if err != nil {
+		var err error
+		if tx, err = r.open(d.host, s.ctx); err != nil {
 			return nil, err
 		}
 		defer tx.end()
@@ -202,7 +206,9 @@ func (r *stepRun) workAndSave(ctx context.Context, failure *StepError) (json.Raw
 		return nil, nil
 	}
 	stored, err := encodeJSON(s.codec, value)
-	if err != nil {
+	if _, isCodecs := err.(*codecError); isCodecs {
+		return nil, err
+	} else if err != nil {
 		return nil, failf("the result of step %q cannot be stored: %w", r.Step, err)
 	}
 
@@ -240,7 +246,7 @@ func (r *stepRun) workAndSave(ctx context.Context, failure *StepError) (json.Raw
 		s.noteSaved(stepName{Step: r.Step}, nil)
 		return found.Result, nil
 	case err == nil:
-		return nil, s.lose()
+		return nil, fmt.Errorf("could not save step %q: its transaction is not in the worker's database", r.Step)
 	}
 	return nil, fmt.Errorf("could not commit step %q: %w", r.Step, err)
 }
@@ -266,7 +272,7 @@ func (r *stepRun) limited(ctx context.Context, tx *transaction) (value any, err 
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, r.TimeLimit, limit)
 		defer cancel()
-		defer time.AfterFunc(r.TimeLimit+grace, func() { s.lease.interrupt(fmt.Errorf("step %q: %w", r.Step, limit)) }).Stop()
+		defer time.AfterFunc(max(r.TimeLimit, r.TimeLimit+grace), func() { s.lease.interrupt(fmt.Errorf("step %q: %w", r.Step, limit)) }).Stop()
 	}
 	err = safely(func() (err error) {
 		value, err = r.work(inner.into(ctx), tx)

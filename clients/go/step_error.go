@@ -3,23 +3,22 @@ package queen
 import (
 	"context"
 	"database/sql"
+	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
-	"net/url"
 	"os"
 	"reflect"
+	"regexp"
 	"strings"
-	"time"
 )
 
 // StepError is the failure of a step's work. If the handler returns it, the job is retried as usual. If the handler
 // goes on to another step or wait, the failure is saved, and each replay gets a copy instead of running the step.
 //
 // With a copy, [errors.Is] finds errors of the same type and text, and [errors.As] those of the same concrete type,
-// with their exported fields. So branch on nothing else, such as an unexported field or an interface.
+// with their exported fields of plain data. So branch on nothing else, such as an unexported field or an interface.
 type StepError struct {
 	Step string
 	Err  error
@@ -96,11 +95,8 @@ var aliases = []error{
 	fs.ErrNotExist, fs.ErrExist, fs.ErrPermission,
 }
 
-// secretTypes may hold credentials.
-var secretTypes = map[reflect.Type]bool{
-	reflect.TypeFor[http.Request](): true, reflect.TypeFor[http.Header](): true,
-	reflect.TypeFor[url.URL](): true, reflect.TypeFor[url.Values](): true,
-}
+// secretField matches the names of fields that may hold credentials, which anyone who lists steps could read.
+var secretField = regexp.MustCompile(`(?i)passw|secret|credential|cookie|authorization|(token|api_?key|url|dsn|connstring)$`)
 
 func typeName(t reflect.Type) string {
 	if t.Kind() == reflect.Pointer {
@@ -137,20 +133,35 @@ func copyError(err error) errorCopy {
 	return saved
 }
 
+// isLeaf reports whether a value of this type is plain data: a number, text or time, or a list of such.
+func isLeaf(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		return t.Elem() != t && isLeaf(t.Elem())
+	}
+	return t.Kind() <= reflect.Float64 || t.Kind() == reflect.String ||
+		reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+}
+
+// copyFields follows no pointer but that to a response. Others lead to clients and requests, which hold credentials,
+// and which other goroutines change.
 func copyFields(value reflect.Value, path string, fields map[string]json.RawMessage) {
-	value = reflect.Indirect(value)
+	if value.Kind() == reflect.Interface && value.NumMethod() == 0 ||
+		value.Kind() == reflect.Pointer && (path == "" || strings.HasSuffix(path, ".Response")) {
+		value = value.Elem()
+	}
 	switch {
-	case !value.IsValid() || secretTypes[value.Type()] || value.Kind() == reflect.Interface || len(fields) >= 100:
-	case value.Kind() == reflect.Struct && value.Type() != reflect.TypeFor[time.Time]():
+	case !value.IsValid() || value.IsZero() || len(fields) >= 100:
+	case isLeaf(value.Type()) && value.CanInterface():
+		encoded, err := json.Marshal(value.Interface())
+		if err == nil && len(encoded) <= 16_000 && !strings.Contains(string(encoded), `\u0000`) {
+			fields[path] = encoded
+		}
+	case value.Kind() == reflect.Struct && strings.Count(path, ".") < 3:
 		for field, inner := range value.Fields() {
-			isVisible := field.IsExported() || field.Anonymous && inner.Kind() == reflect.Struct
-			if isVisible && field.Tag.Get("json") != "-" && strings.Count(path, ".") < 3 {
+			if (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-" && !secretField.MatchString(field.Name) {
 				copyFields(inner, path+"."+field.Name, fields)
 			}
-		}
-	case !value.IsZero() || value.CanAddr() && path != "" && value.Kind() <= reflect.Float64:
-		if encoded, err := json.Marshal(value.Interface()); err == nil && len(encoded) <= 16_000 && !strings.Contains(string(encoded), `\u0000`) {
-			fields[path] = encoded
 		}
 	}
 }
@@ -166,6 +177,11 @@ func (c errorCopy) restore() error {
 type replayedError struct{ chain []errorPart }
 
 func (e *replayedError) Error() string { return e.chain[0].Text }
+
+// Timeout is what the errors of net and net/url ask of those that they wrap.
+func (e *replayedError) Timeout() bool {
+	return e.Is(context.DeadlineExceeded) || e.Is(os.ErrDeadlineExceeded)
+}
 
 func (e *replayedError) Is(target error) bool {
 	wanted := partOf(target)

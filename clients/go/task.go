@@ -24,6 +24,23 @@ type Task[A any] struct {
 	TimeLimit time.Duration
 	// Codec encrypts the arguments, results, steps and signals.
 	Codec Codec
+	// SharedDedupKeys stores dedup keys as they are, so that they hold for all jobs of the queue. By default, a task
+	// with a Type stores "TYPE:KEY", which SQL and other languages must then name.
+	SharedDedupKeys bool
+}
+
+// dedupKey keeps two tasks that use the same key, such as an order's id, from dropping each other's jobs.
+func (t Task[A]) dedupKey(key string) string {
+	if key == "" || t.Type == "" || t.SharedDedupKeys {
+		return key
+	}
+	return t.Type + ":" + key
+}
+
+func (t Task[A]) options(own []Options) Options {
+	o := t.Defaults.with(own)
+	o.DedupKey = t.dedupKey(o.DedupKey)
+	return o
 }
 
 // Priority says which jobs of a queue run first.
@@ -40,7 +57,7 @@ const (
 type Options struct {
 	// Key says whose job it is, for fairness and for limits by key.
 	Key string
-	// DedupKey makes the job unique in its queue until it has ended, or for at least DedupWindow.
+	// DedupKey makes the job unique among those of its task until it has ended, or for at least DedupWindow.
 	DedupKey    string
 	DedupWindow time.Duration
 	// OnDuplicate is "drop" (the default), "replace" or "error".
@@ -121,7 +138,7 @@ func addContents[M any](call *namedArgs, codec Codec, values []M) error {
 
 // Enqueue adds a job and returns its id. For a duplicate that is dropped, that is the id of the earlier job.
 func (t Task[A]) Enqueue(ctx context.Context, db DB, args A, options ...Options) (string, error) {
-	id, err := t.enqueue(ctx, db, "SELECT (queen.enqueue_array(%s))[1]::text", []A{args}, t.Defaults.with(options))
+	id, err := t.enqueue(ctx, db, "SELECT (queen.enqueue_array(%s))[1]::text", []A{args}, t.options(options))
 	return id, wrap(err, "enqueue in", t.Queue)
 }
 
@@ -131,7 +148,7 @@ func (t Task[A]) EnqueueMany(ctx context.Context, db DB, args []A, options ...Op
 	if len(args) == 0 {
 		return nil, nil
 	}
-	list, err := t.enqueue(ctx, db, "SELECT array_to_string(queen.enqueue_array(%s), ',')", args, t.Defaults.with(options))
+	list, err := t.enqueue(ctx, db, "SELECT array_to_string(queen.enqueue_array(%s), ',')", args, t.options(options))
 	return splitIDs(list), wrap(err, "enqueue in", t.Queue)
 }
 
@@ -181,7 +198,7 @@ type NewJob struct {
 
 // With describes a job of this task, without sending it.
 func (t Task[A]) With(args A, options ...Options) NewJob {
-	return NewJob{queue: t.Queue, kind: t.Type, args: args, codec: t.Codec, options: t.Defaults.with(options)}
+	return NewJob{queue: t.Queue, kind: t.Type, args: args, codec: t.Codec, options: t.options(options)}
 }
 
 // Named returns the job with that Name.
@@ -269,7 +286,7 @@ type SignalOptions struct {
 // Signal ends the [Await] of the job with this dedup key, or is kept until the job comes to it. It returns the answer
 // of queen.signal_by_key, such as "signalled" or "too_late".
 func (t Task[A]) Signal(ctx context.Context, db DB, dedupKey, name string, value any, options ...SignalOptions) (string, error) {
-	return t.signal(ctx, db, "SELECT queen.signal_by_key($1, $2, $3, $4::jsonb, $5::jsonb)", dedupKey, name, value, options)
+	return t.signal(ctx, db, "SELECT queen.signal_by_key($1, $2, $3, $4::jsonb, $5::jsonb)", t.dedupKey(dedupKey), name, value, options)
 }
 
 // SignalJob is like [Task.Signal], for the job with this id.

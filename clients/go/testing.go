@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"pg-queen.internal/queen/internal/testhook"
 )
@@ -26,10 +25,8 @@ func init() {
 
 type testRun struct {
 	*host
-	plan    testhook.Plan
-	replays bool
-	// turn lets one branch of a handler run at a time, since all share the test's connection.
-	turn      sync.Mutex
+	plan      testhook.Plan
+	replays   bool
 	cancelled map[string]bool
 	timeouts  map[string]int
 	ran       []testhook.Ran
@@ -44,18 +41,6 @@ type testOutcome struct {
 	index  int // In ran.
 }
 
-func (t *testRun) yield() {
-	if t != nil {
-		t.turn.Unlock()
-	}
-}
-
-func (t *testRun) resume() {
-	if t != nil {
-		t.turn.Lock()
-	}
-}
-
 func (t *testRun) run(ctx context.Context) error {
 	t.mu.Lock()
 	sources, err := slices.Clone(t.sources), t.check()
@@ -66,10 +51,12 @@ func (t *testRun) run(ctx context.Context) error {
 			err = fmt.Errorf("the worker has no consumer of queue %q for the group %q", t.plan.Queue, t.plan.Group)
 		}
 	}
+	if isPool(t.db) {
+		err = errors.New("the helpers need a transaction, such as that of queentest.Tx")
+	}
 	if err != nil {
 		return err
 	}
-	t.resume()
 	err = t.declare(ctx, slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return s.Group == "" }))
 	for _, s := range sources {
 		if err == nil && t.plan.Scheduled && s.Group == "" {
@@ -158,7 +145,7 @@ func (t *testRun) runNext(ctx context.Context, s *source) error {
 	switch isRemoved := t.cancelled[d.ID] && errors.Is(outcome.cause, ErrLeaseLost); {
 	case isRemoved, outcome.Outcome == "complete" && delivery.steps != nil && delivery.steps.isCancelled:
 		ran.Outcome, ran.Err = "cancelled", nil
-	case delivery.lease == nil, outcome.Outcome != "postpone" && outcome.Delay == nil:
+	case delivery.lease == nil, errors.Is(outcome.cause, ErrLeaseLost), outcome.Outcome != "postpone" && outcome.Delay == nil:
 		ran.IsMistake = ran.Err != nil
 	}
 	t.ran, t.hasFailed = append(t.ran, ran), ran.IsMistake && t.plan.StopAtError

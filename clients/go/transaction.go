@@ -44,10 +44,46 @@ func (tx *guardedTx) Rollback(ctx context.Context) error {
 	return tx.Tx.Rollback(ctx)
 }
 
-func (h *host) begin(ctx context.Context) (*transaction, error) {
-	tx, release, err := h.beginPgx(ctx)
+// admit waits until a handler may have a transaction from the pool.
+func (h *host) admit(ctx context.Context) (release func(), err error) {
+	if h.test == nil {
+		if err = acquire(ctx, h.transactions); err == nil {
+			return func() { <-h.transactions }, nil
+		}
+	}
+	return func() {}, err
+}
+
+// unbegun is the error for a transaction that cannot begin. No work is done yet, so that costs no attempt.
+func (h *host) unbegun(err error) error {
+	if h.test != nil {
+		return err
+	}
+	// The worker's own connections may be fine, so nothing else need show a pool that cannot connect.
+	h.log.Warn("a handler's transaction could not begin", "error", err)
+	return Postpone(time.Second, fmt.Errorf("could not begin a transaction: %w", err))
+}
+
+func (h *host) beginStep(ctx context.Context) (*transaction, error) {
+	release, err := h.admit(ctx)
 	if err != nil {
 		return nil, err
+	}
+	return h.begin(ctx, release)
+}
+
+// begin calls release when the transaction has ended.
+func (h *host) begin(ctx context.Context, release func()) (*transaction, error) {
+	begin := h.pool.Begin
+	if outer, ok := h.db.(pgx.Tx); ok {
+		begin = outer.Begin
+	} else if h.test != nil {
+		return nil, failf("this handler needs a pgx.Tx, so the test's transaction must be one")
+	}
+	tx, err := begin(ctx)
+	if err != nil {
+		release()
+		return nil, h.unbegun(err)
 	}
 	guarded := &guardedTx{Tx: tx}
 	return &transaction{
@@ -66,38 +102,19 @@ func (h *host) begin(ctx context.Context) (*transaction, error) {
 	}, nil
 }
 
-func (h *host) beginPgx(ctx context.Context) (tx pgx.Tx, release func(), err error) {
-	if h.test != nil {
-		outer, ok := h.db.(pgx.Tx)
-		if !ok {
-			return nil, nil, failf("this handler needs a pgx.Tx, so the test's transaction must be one")
-		}
-		tx, err = outer.Begin(ctx)
-		return tx, func() {}, err
-	}
-	if err := acquire(ctx, h.transactions); err != nil {
-		return nil, nil, err
-	}
-	release = func() { <-h.transactions }
-	if tx, err = h.pool.Begin(ctx); err != nil {
-		release()
-	}
-	return tx, release, err
-}
-
 func (h *host) beginSQL(ctx context.Context, db *sql.DB) (*transaction, error) {
 	if h.test != nil {
 		return h.test.savepoint(ctx)
 	}
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
-		return nil, err
+		return nil, h.unbegun(err)
 	}
 	// A sql.Tx cannot be wrapped, and does not say how it has ended. The server does.
 	id, err := queryText(ctx, SQL(tx), "SELECT pg_current_xact_id()::text")
 	if err != nil {
 		_ = tx.Rollback()
-		return nil, err
+		return nil, h.unbegun(err)
 	}
 	return &transaction{DB: SQL(tx), commit: tx.Commit, end: func() { _ = tx.Rollback() }, isTampered: func() bool {
 		status, _ := queryText(ctx, h.db, "SELECT pg_xact_status($1::text::xid8)", id)
@@ -107,11 +124,7 @@ func (h *host) beginSQL(ctx context.Context, db *sql.DB) (*transaction, error) {
 
 // inTransaction commits the writes of a handler together with what finish does.
 func (d *lease) inTransaction(ctx context.Context, work func(context.Context, pgx.Tx) error, finish func(DB) error) error {
-	var tx *transaction
-	err := d.outlasting(ctx, func() (err error) {
-		tx, err = d.host.begin(ctx)
-		return err
-	})
+	tx, err := d.host.begin(ctx, func() {})
 	if err != nil {
 		return err
 	}
@@ -149,10 +162,6 @@ func (d *lease) outlasting(ctx context.Context, call func() error) error {
 		}
 		if closedWithin(ctx.Done(), delay) {
 			return context.Cause(ctx)
-		}
-		// The worker's own connections may be fine, so nothing else need show a pool that cannot connect.
-		if delay == 800*time.Millisecond {
-			d.host.log.Warn("a handler waits for the database", d.attrs("error", err)...)
 		}
 	}
 }
@@ -212,8 +221,7 @@ func (d *lease) complete(ctx context.Context, tx DB) error {
 	isCompleted, err := queryText(ctx, tx, "SELECT queen.complete($1::uuid, "+receiptSQL+", $4::jsonb)::text",
 		append(args, orNull(result))...)
 	if isCompleted == "false" || sqlState(err) == "QN001" {
-		d.interrupt(ErrLeaseLost)
-		return fmt.Errorf("queen: job %s was cancelled or is completed already, or else %w", d.ID, ErrLeaseLost)
+		return fmt.Errorf("queen: job %s was cancelled, is completed already or is in another database, or %w", d.ID, ErrLeaseLost)
 	}
 	return wrap(err, "complete a job of", d.Queue)
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"sync/atomic"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -92,26 +92,14 @@ func TestWorkTxCannotEndItsTransaction(t *testing.T) {
 
 func TestWorkTxLeavesAConnectionOfThePool(t *testing.T) {
 	f := setup(t, "pool_max_conns=3")
-	task, insert, w := newTask[int](f), f.newTable(), f.worker(queen.Config{StopTimeout: -1, Middleware: []queen.Middleware{countArrivals(20)}})
-	task.WorkTx(w, func(ctx context.Context, _ pgx.Tx, _ queen.Job[int]) error {
-		return errorOf(f.pool.Exec(ctx, insert, 1))
+	task, insert, w := newTask[int](f), f.newTable(), f.worker(queen.Config{StopTimeout: -1})
+	task.WorkTx(w, func(ctx context.Context, tx pgx.Tx, _ queen.Job[int]) error {
+		// The others begin their transactions meanwhile, if they may.
+		return errors.Join(errorOf(tx.Exec(ctx, "SELECT pg_sleep(0.02)")), errorOf(f.pool.Exec(ctx, insert, 1)))
 	})
 	must(task.EnqueueMany(f.ctx, f.pool, make([]int, 20)))(f)
 	f.drain(w)
 	equal(f, f.text("SELECT count(*) FROM @"), "20")
-}
-
-// countArrivals holds handlers until so many have come, and they then ask for their transactions at once.
-func countArrivals(count int64) queen.Middleware {
-	var arrived atomic.Int64
-	all := make(chan struct{})
-	return func(ctx context.Context, _ queen.Delivery, next func(context.Context) error) error {
-		if arrived.Add(1) == count {
-			close(all)
-		}
-		<-all
-		return next(ctx)
-	}
 }
 
 func TestCompleteAndAck(t *testing.T) {
@@ -180,4 +168,60 @@ func TestStepTxAndStepSQL(t *testing.T) {
 		return errorOf(failsIn(3, job.SetResult([]int{first, second})))
 	})
 	equal(f, []any{runs, f.numbers(), resultOf[[]int](f, job.Result)}, []any{4, "2; 30", []int{2, 3}})
+}
+
+func TestCompleteInsideWorkTx(t *testing.T) {
+	f := setup(t)
+	task, insert, w := newTask[int](f), f.newTable(), f.worker(queen.Config{})
+	task.WorkTx(w, func(ctx context.Context, tx pgx.Tx, job queen.Job[int]) error {
+		return errors.Join(errorOf(tx.Exec(ctx, insert, job.Attempt)), job.Complete(ctx, tx))
+	})
+	must(task.Enqueue(f.ctx, f.pool, 1))(f)
+	f.drain(w)
+	equal(f, f.numbers(), "1")
+}
+
+// Two workers share a pool that allows one transaction. The first keeps that until the second has had its job for a while.
+func TestAJobStartsOnlyWithItsTransaction(t *testing.T) {
+	f, seen := setup(t, "pool_max_conns=2"), &notes{}
+	first, second := newTask[int](f), queen.Task[int]{Queue: f.name + "_second"}
+	other := f.worker(queen.Config{Middleware: []queen.Middleware{func(ctx context.Context, _ queen.Delivery, next func(context.Context) error) error {
+		seen.add("the second's time runs")
+		return next(ctx)
+	}}})
+	second.WorkTx(other, func(context.Context, pgx.Tx, queen.Job[int]) error { return nil })
+	must(second.EnqueueMany(f.ctx, f.pool, []int{1, 2, 3}))(f)
+
+	w, ended := f.worker(queen.Config{}), make(chan error, 1)
+	first.WorkTx(w, func(context.Context, pgx.Tx, queen.Job[int]) error {
+		go func() { ended <- other.Run(f.ctx) }()
+		running := func() string { return f.text("SELECT count(*) FROM queen.list_jobs('@_second', 'running')") }
+		f.until("the second has jobs", func() bool { return running() != "0" })
+		seen.add("the second holds %s", running())
+		return nil
+	})
+	must(first.Enqueue(f.ctx, f.pool, 1))(f)
+	f.drain(w)
+	equal(f, <-ended, nil)
+	equal(f, seen.String(), "the second holds 2"+strings.Repeat("; the second's time runs", 3))
+}
+
+func TestAClosedDatabasePostponesItsStep(t *testing.T) {
+	f := setup(t)
+	db := f.sqlDB()
+	_ = db.Close()
+	task, w := newTask[int](f), f.worker(queen.Config{})
+	task.Work(w, func(ctx context.Context, _ queen.Job[int]) error {
+		return errorOf(queen.StepSQL(ctx, db, "a", func(context.Context, *sql.Tx) (int, error) { return 1, nil }))
+	})
+	id := must(task.Enqueue(f.ctx, f.pool, 1))(f)
+	f.drain(w)
+	contains(f, must(task.Get(f.ctx, f.pool, id))(f).LastError, "could not begin a transaction: sql: database is closed")
+}
+
+func TestAPoolWithAnotherEncoding(t *testing.T) {
+	f := setup(t, "client_encoding=LATIN1")
+	w := f.worker(queen.Config{})
+	queen.Task[int]{Queue: f.name}.Work(w, func(context.Context, queen.Job[int]) error { return nil })
+	contains(f, w.Run(f.ctx), "add client_encoding=UTF8")
 }

@@ -3,6 +3,7 @@ package queen
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -30,7 +31,10 @@ func (c *call) arriveAtWait(isRepeatable bool, expected []string) (savedStep, er
 		return savedStep{}, err
 	}
 	saved, err := c.steps.recall(c.Step, stepQuery{waitTerms: c.terms()}, expected...)
-	if err == nil && saved.Outcome == "cancelled" {
+	if err == nil && saved.Outcome == "cancelled" && isRepeatable && !c.isCancellable {
+		// That round was left open by the loser of an AwaitFirst. A cleanup's wait must not be cut off.
+		return c.arriveAtWait(isRepeatable, expected)
+	} else if err == nil && saved.Outcome == "cancelled" {
 		// A cancelled wait for a signal has ended its round.
 		if err = ErrCancelled; !isRepeatable {
 			c.withdraw()
@@ -77,8 +81,10 @@ func Await[T any](ctx context.Context, name string, timeout time.Duration) (valu
 		switch {
 		case err != nil:
 			return err
-		case saved.Outcome == "cancelled":
+		case saved.Outcome == "cancelled" && c.isCancellable:
 			return ErrCancelled
+		case saved.Outcome == "cancelled":
+			return c.suspend()
 		case !saved.isWritten() && c.step != "":
 			return c.approachWait()
 		case !saved.isWritten():
@@ -131,6 +137,9 @@ func AwaitFirst[T any](ctx context.Context, timeout time.Duration, names ...stri
 		}
 		// The timeout is a sleep of its own, since that of a signal would also end a later wait for it.
 		s, timer := c.steps, c
+		if len(all) > 200 {
+			all = fmt.Sprintf("%x", sha256.Sum256([]byte(all)))
+		}
 		s.locked(func() { timer.Step = fmt.Sprintf("%s (%d)", all, s.uses[all]+1) })
 		rivals := make([]call, len(names), len(names)+1)
 		for i, name := range names {
@@ -216,12 +225,12 @@ func Children(ctx context.Context, name string, jobs []NewJob, options ...Childr
 		if err != nil {
 			return err
 		}
-		_, _, err = s.query("SELECT count(*)::text FROM queen.enqueue_children($1::uuid, "+receiptSQL+", $4, $5::jsonb, $6::jsonb)",
+		_, checked, err := s.query("SELECT count(*)::text FROM queen.enqueue_children($1::uuid, "+receiptSQL+", $4, $5::jsonb, $6::jsonb)",
 			name, list, mustJSON(map[string]any{"on_failure": cmp.Or(onFailure(o.RunOnFailure), "wait"), "cancellable": c.isCancellable}))
 		if err != nil {
 			return err
 		}
-		s.lease.noteSaved(stepName{Step: name}, nil)
+		s.lease.noteSaved(stepName{Step: name}, checked)
 		// Only the server knows whether a cancellable call has met a cancellation.
 		if len(jobs) == 0 && saved.Outcome == "absent" && !c.isCancellable {
 			return nil

@@ -8,11 +8,14 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -72,15 +75,17 @@ type Worker struct {
 // source is a work queue, or a log with a group.
 type source struct {
 	sourceName
-	start     string
-	handlers  map[string]handler // By the type of job.
-	batchSize atomic.Int64       // How many events of a partition the next take may get.
+	start           string
+	handlers        map[string]handler // By the type of job.
+	hasPlainHandler bool               // One of them needs no transaction.
+	batchSize       atomic.Int64       // How many events of a partition the next take may get.
 }
 
 type handler struct {
-	codec     Codec
-	timeLimit time.Duration
-	call      func(ctx context.Context, delivery Delivery, stored content) error
+	codec          Codec
+	timeLimit      time.Duration
+	hasTransaction bool
+	call           func(ctx context.Context, delivery Delivery, stored content) error
 }
 
 // NewWorker returns a worker without handlers. It opens connections of its own with the settings of pool, and takes
@@ -92,15 +97,31 @@ func NewWorker(pool *pgxpool.Pool, config Config) *Worker {
 	config.Queues = maps.Clone(config.Queues)
 	w := &Worker{pool: pool, config: config}
 	if pool != nil {
-		w.transactions = make(chan struct{}, max(pool.Stat().MaxConns()-1, 1))
+		w.transactions = transactionsOf(pool)
 	}
 	return w
+}
+
+var transactionsByPool sync.Map
+
+// transactionsOf returns the same semaphore for all workers of a pool.
+func transactionsOf(pool *pgxpool.Pool) chan struct{} {
+	key := weak.Make(pool)
+	semaphore, isKnown := transactionsByPool.LoadOrStore(key, make(chan struct{}, max(pool.Stat().MaxConns()-1, 1)))
+	if !isKnown {
+		runtime.AddCleanup(pool, transactionsByPool.Delete, any(key))
+	}
+	return semaphore.(chan struct{})
 }
 
 // Work makes handle run the task's jobs. If it returns an error or panics, the job is retried; see also [Fail],
 // [RetryIn] and [Postpone]. A job can run twice, as after a crash, so pass its IdempotencyKey to other services.
 func (t Task[A]) Work(w *Worker, handle func(ctx context.Context, job Job[A]) error) {
-	w.add(sourceName{Queue: t.Queue}, t.Type, "", handler{t.Codec, t.TimeLimit,
+	t.work(w, false, handle)
+}
+
+func (t Task[A]) work(w *Worker, hasTransaction bool, handle func(context.Context, Job[A]) error) {
+	w.add(sourceName{Queue: t.Queue}, t.Type, "", handler{t.Codec, t.TimeLimit, hasTransaction,
 		func(ctx context.Context, delivery Delivery, stored content) error {
 			args, err := decodeMessage[A](t.Codec, stored)
 			if _, isChosen := errors.AsType[*chosen](err); err != nil && !isChosen {
@@ -115,7 +136,7 @@ func (t Task[A]) Work(w *Worker, handle func(ctx context.Context, job Job[A]) er
 // WorkTx is like [Task.Work], but the writes on tx commit with the job's completion, so they take effect exactly once.
 // An error rolls them back. A job with steps or waits needs [StepTx] instead.
 func (t Task[A]) WorkTx(w *Worker, handle func(ctx context.Context, tx pgx.Tx, job Job[A]) error) {
-	t.Work(w, func(ctx context.Context, job Job[A]) error {
+	t.work(w, true, func(ctx context.Context, job Job[A]) error {
 		return job.lease.inTransaction(ctx, func(ctx context.Context, tx pgx.Tx) error { return handle(ctx, tx, job) },
 			func(db DB) error { return job.Complete(ctx, db) })
 	})
@@ -130,13 +151,20 @@ type ConsumeOptions struct {
 // Consume makes handle get the log's events for this group, those of one partition in order. If it returns an error or
 // panics, the event is retried, and its partition waits. So does an event that does not fit M.
 func (l Log[M]) Consume(w *Worker, group string, handle func(ctx context.Context, event Event[M]) error, options ...ConsumeOptions) {
+	l.consume(w, group, false, handle, options)
+}
+
+func (l Log[M]) consume(w *Worker, group string, hasTransaction bool, handle func(context.Context, Event[M]) error, options []ConsumeOptions) {
 	if group == "" {
 		w.change(func() error { return fmt.Errorf("the consumer of queue %q needs the name of a group", l.Queue) })
 		return
 	}
-	w.add(sourceName{l.Queue, group}, "", cmp.Or(last(options).Start, "earliest"), handler{l.Codec, l.TimeLimit,
+	w.add(sourceName{l.Queue, group}, "", cmp.Or(last(options).Start, "earliest"), handler{l.Codec, l.TimeLimit, hasTransaction,
 		func(ctx context.Context, delivery Delivery, stored content) error {
 			message, err := decodeMessage[M](l.Codec, stored)
+			if err == nil && strings.Contains(stored.json, `"txId"`) && isUnfilled(message) {
+				err = fmt.Errorf("it is the change of a captured table, so its type must be queen.Change[%T]", message)
+			}
 			if err != nil {
 				return fmt.Errorf("could not read the event's message: %w", err)
 			}
@@ -147,10 +175,10 @@ func (l Log[M]) Consume(w *Worker, group string, handle func(ctx context.Context
 // ConsumeTx is like [Log.Consume], but the writes on tx commit with the event's acknowledgement, so they take effect
 // exactly once. An error rolls them back.
 func (l Log[M]) ConsumeTx(w *Worker, group string, handle func(ctx context.Context, tx pgx.Tx, event Event[M]) error, options ...ConsumeOptions) {
-	l.Consume(w, group, func(ctx context.Context, event Event[M]) error {
+	l.consume(w, group, true, func(ctx context.Context, event Event[M]) error {
 		return event.lease.inTransaction(ctx, func(ctx context.Context, tx pgx.Tx) error { return handle(ctx, tx, event) },
 			func(db DB) error { return event.lease.ack(ctx, db, event.Offset) })
-	}, options...)
+	}, options)
 }
 
 func (w *Worker) add(name sourceName, kind, start string, h handler) {
@@ -167,6 +195,7 @@ func (w *Worker) add(name sourceName, kind, start string, h handler) {
 			return fmt.Errorf("queue %q has two handlers for the same type or group, %q", name.Queue, kind+name.Group)
 		}
 		w.sources[i].handlers[kind] = h
+		w.sources[i].hasPlainHandler = w.sources[i].hasPlainHandler || !h.hasTransaction
 		return nil
 	})
 }

@@ -42,7 +42,7 @@ func TestOutcomes(t *testing.T) {
 	}{
 		"nil":         {func() error { return nil }, "completed", 1, ""},
 		"error":       {func() error { return errors.New("a\x00b\xff") }, "completed", 2, "a\uFFFDb"},
-		"nil pointer": {func() error { return (*nilError)(nil) }, "completed", 2, "<nil>"},
+		"nil pointer": {func() error { return (*nilError)(nil) }, "completed", 2, "nil pointer dereference"},
 		"panic":       {func() error { panic("boom") }, "completed", 2, "worker_test.go"},
 		"Goexit":      {func() error { runtime.Goexit(); return nil }, "completed", 2, "Goexit"},
 		"Fail":        {func() error { return fmt.Errorf("outer: %w", queen.Fail(errBroken)) }, "dead", 1, "outer: broken"},

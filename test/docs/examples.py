@@ -5,7 +5,8 @@ examples.py [--pooled] [--must-fail] [--suite NAME] [FILE...]      by default RE
 examples.py --has FRAMEWORK       whether it works here, with its driver
 
 Runs inside tools/with_server.sh. Each file has a database "app" of its own, with the extension in it, and a
-directory in which the libraries of clients/ are installed; for Go, it is the module "shop". Its blocks run in their order; the name of a fence says how:
+directory in which the libraries of clients/ are installed; for Go, it is the module "shop". Its
+blocks run in their order; the name of a fence says how:
 
     sql          by psql, which stops at the first error. A statement that ends with \\watch runs once
     console      statements after the prompt app=# (and its continuations), one psql session a block, with what psql

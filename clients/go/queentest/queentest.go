@@ -100,7 +100,8 @@ var (
 // CancelAt cancels each job that comes to this step or wait. The second wait for a name is "approval#2".
 func CancelAt(name string) Option { return func(plan *testhook.Plan) { plan.CancelAt = name } }
 
-// TimeOut times out this wait, or fails this step as its time limit would, without running its work.
+// TimeOut times out this wait, or fails this step as its time limit would, without running its work. For
+// queen.AwaitFirst, use [TimeOutWaits].
 func TimeOut(name string) Option { return func(plan *testhook.Plan) { plan.TimeOut = name } }
 
 // Result is one run of a handler.
