@@ -82,7 +82,7 @@ func (w *Worker) newLoop(ctx context.Context) (*loop, error) {
 	}
 	config := w.pool.Config()
 	declaration, err := w.declaration(config.ConnConfig.RuntimeParams["application_name"])
-	pace, paceErr := w.paceMS()
+	pace, paceErr := w.pace()
 	if err := errors.Join(w.check(), err, paceErr); err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (w *Worker) newLoop(ctx context.Context) (*loop, error) {
 	rand.Read(id)
 	l := &loop{
 		host: &host{Worker: w}, sources: map[sourceName]*source{}, id: hex.EncodeToString(id), declaration: declaration,
-		queues: texts{}, groups: texts{}, options: waitOptions{BareType: true, PaceMS: pace, Burst: w.config.Burst},
+		queues: texts{}, groups: texts{}, options: waitOptions{BareType: true, PaceMS: pace.Milliseconds(), Burst: w.config.Burst},
 		logged: map[problem]bool{}, running: map[string]*lease{}, load: map[*source]int{},
 		events: make(chan func(), 1024), wakes: make(chan struct{}, 1), timer: time.NewTimer(never),
 		mustDeclare: true, startedAt: time.Now(),

@@ -128,7 +128,7 @@ type waitOptions struct {
 	State       string  `json:"state"`
 	BackendPID  uint32  `json:"backend_pid"`
 	BareType    bool    `json:"bare_type"`
-	PaceMS      *int64  `json:"pace_ms,omitempty"`
+	PaceMS      int64   `json:"pace_ms"`
 	MaxMessages int     `json:"max_messages,omitempty"`
 	Limits      []limit `json:"limits,omitempty"`
 	Burst       bool    `json:"burst,omitempty"`

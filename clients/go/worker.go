@@ -30,7 +30,7 @@ type Config struct {
 	// StopTimeout is how long a stopping worker waits for its handlers. The default is 25 seconds.
 	StopTimeout time.Duration
 	// Pace is the least time between two takes while jobs trickle in, at most a second. The default is QUEEN_PACE, in
-	// milliseconds, or else 25 ms. A negative value turns it off.
+	// milliseconds, or else 50 ms. A negative value turns it off.
 	Pace time.Duration
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
@@ -229,23 +229,18 @@ func (w *Worker) check() error {
 	return err
 }
 
-// paceMS returns nil for the server's default.
-func (w *Worker) paceMS() (*int64, error) {
-	pace, setting := max(w.config.Pace, 0), os.Getenv("QUEEN_PACE")
-	if w.config.Pace == 0 {
-		if setting == "" {
-			return nil, nil
-		}
-		ms, err := strconv.ParseUint(setting, 10, 16)
-		if err != nil {
-			return nil, fmt.Errorf("QUEEN_PACE must be 0 to 1000 milliseconds, not %q", setting)
-		}
-		pace = millis(ms).duration()
+func (w *Worker) pace() (time.Duration, error) {
+	// The default is the longest pace that delays no outcome, each of which may wait for 50 ms anyway.
+	setting := cmp.Or(os.Getenv("QUEEN_PACE"), "50")
+	ms, err := strconv.ParseUint(setting, 10, 16)
+	if err != nil && w.config.Pace == 0 {
+		return 0, fmt.Errorf("QUEEN_PACE must be 0 to 1000 milliseconds, not %q", setting)
 	}
+	pace := max(cmp.Or(w.config.Pace, millis(ms).duration()), 0)
 	if pace > time.Second {
-		return nil, fmt.Errorf("the pace must be at most a second, not %v", pace)
+		return 0, fmt.Errorf("the pace must be at most a second, not %v", pace)
 	}
-	return new(pace.Milliseconds()), nil
+	return pace, nil
 }
 
 // Run works until ctx ends. It then takes no more messages, lets the handlers finish, and returns nil. Their contexts
