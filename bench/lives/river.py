@@ -129,10 +129,11 @@ def chosen(sides: Sides) -> Sides:
 
 
 def compare_streams(server: StockServer) -> None:
-    results = take_turns(sides := chosen(STREAM), partial(stream_turn, server), rounds=3)
+    results = take_turns(sides := chosen(STREAM), partial(stream_turn, server), rounds=7)
     print_table([f"{RATE} single jobs a second", "server, µs a job", "speed against River", "commit to handler, ms",
-                 "sender and worker, µs", "WAL, bytes"],
+                 "running; cleaning up, µs", "sender and worker, µs", "WAL, bytes"],
                 ([side, results["all"][side], speed(results, side), results["latency"][side],
+                  "; ".join(results[step][side].median for step in ("run", "clean up")),
                   results["program"][side].median, results["wal"][side].median] for side in sides))
     for side, least in (QUEEN, 1.6), (PACED, 1.8):
         delays = (results["latency"][side] / results["latency"][RIVER]).values

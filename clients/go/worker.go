@@ -30,7 +30,7 @@ type Config struct {
 	// StopTimeout is how long a stopping worker waits for its handlers. The default is 25 seconds.
 	StopTimeout time.Duration
 	// Pace is the least time between two takes while jobs trickle in, at most a second. The default is QUEEN_PACE, in
-	// milliseconds, or else 50 ms. A negative value turns it off.
+	// milliseconds, or else 80 ms. A negative value turns it off.
 	Pace time.Duration
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
@@ -230,8 +230,8 @@ func (w *Worker) check() error {
 }
 
 func (w *Worker) pace() (time.Duration, error) {
-	// The default is the longest pace that delays no outcome, each of which may wait for 50 ms anyway.
-	setting := cmp.Or(os.Getenv("QUEEN_PACE"), "50")
+	// In a stream of 100 jobs a second, the default leaves the takes a fifth of the server's work.
+	setting := cmp.Or(os.Getenv("QUEEN_PACE"), "80")
 	ms, err := strconv.ParseUint(setting, 10, 16)
 	if err != nil && w.config.Pace == 0 {
 		return 0, fmt.Errorf("QUEEN_PACE must be 0 to 1000 milliseconds, not %q", setting)
