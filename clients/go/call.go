@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"time"
 )
 
 // branch makes one call at a time: the handler, a function of Parallel, or the work of a step. Its context leads to it.
@@ -172,6 +173,9 @@ func (c *call) arrive(isRepeatable bool) error {
 	if c.branch.isCancelled && !c.isCancellable {
 		s.skipped = ""
 	}
+	// Trying the failed step again is not going on.
+	isSeen := func(f *StepError) bool { return c.isWithin(f.owner) }
+	goesOn := slices.ContainsFunc(s.unsaved, func(f *StepError) bool { return isSeen(f) && f.Step != c.Step })
 	s.mu.Unlock()
 
 	switch {
@@ -182,16 +186,7 @@ func (c *call) arrive(isRepeatable bool) error {
 	case c.Round > 1 && !isRepeatable:
 		return fmt.Errorf("step %q is repeated; in a loop, add the index to its name", c.Step)
 	}
-	return c.goOn(c.position)
-}
-
-// goOn saves the failures that the branch has seen. Trying the failed step again is not going on.
-func (b *branch) goOn(next position) error {
-	s, goesOn := b.steps, false
-	s.locked(func() {
-		goesOn = slices.ContainsFunc(s.unsaved, func(f *StepError) bool { return b.isWithin(f.owner) && f.Step != next.Step })
-	})
-	return s.saveFailures(func(f *StepError) bool { return goesOn && b.isWithin(f.owner) }, b, next)
+	return s.saveFailures(func(f *StepError) bool { return goesOn && isSeen(f) }, c.branch, c.position)
 }
 
 // noteCalled needs s.mu to be held.
@@ -213,10 +208,31 @@ func (c *call) approach(isOnWay bool) error {
 	err := context.Cause(s.ctx)
 	// A step around this one has begun already.
 	if err == nil && isOnWay && c.step == "" {
-		s.locked(func() { err = cmp.Or(s.refusal, s.divergence(c.branch, fmt.Sprintf("%q", c.position.String()))) })
+		err = c.checkWay()
 	}
 	if err != nil || test == nil {
 		return err
 	}
 	return test.approach(c)
+}
+
+// checkWay gives the other branches a second to make the call that followed a failure before their Parallel. Then this
+// one ends its run, since it may hold a semaphore that they wait for. Parallel sees whether the call is still owed.
+func (c *call) checkWay() (err error) {
+	s, instead := c.steps, fmt.Sprintf("%q", c.position.String())
+	isInherited := func(d debt) bool { return d.isNext && c.parent.isWithin(d.owner) }
+	for range 200 {
+		var isHeldBack bool
+		s.locked(func() {
+			isHeldBack = s.refusal == nil && slices.ContainsFunc(s.owed, isInherited)
+			if err = cmp.Or(s.refusal, s.divergence(c.branch, instead)); isHeldBack {
+				s.heldBack = instead
+			}
+		})
+		if !isHeldBack {
+			return err
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
+	return c.suspend()
 }

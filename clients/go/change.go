@@ -34,24 +34,43 @@ type ChangeSource struct {
 }
 
 // UnmarshalJSON reads the rows as PostgreSQL writes them.
-func (c *Change[Row]) UnmarshalJSON(data []byte) (err error) {
+func (c *Change[Row]) UnmarshalJSON(data []byte) error {
 	var event struct {
 		Op            string
 		Before, After json.RawMessage
 		Source        ChangeSource
 	}
-	if err = json.Unmarshal(data, &event); err == nil {
-		*c = Change[Row]{Op: event.Op, Source: event.Source}
-		err = cmp.Or(decodeRow(event.Before, &c.Before), decodeRow(event.After, &c.After))
+	if err := json.Unmarshal(data, &event); err != nil {
+		return err
 	}
-	return err
+	*c = Change[Row]{Op: event.Op, Source: event.Source}
+	decode := decodeRow
+	// A change without a source comes from encoding/json, as in a test.
+	if event.Source == (ChangeSource{}) {
+		decode = unmarshal
+	}
+	return cmp.Or(decode(event.Before, &c.Before), decode(event.After, &c.After))
 }
 
-func decodeRow[Row any](data json.RawMessage, row **Row) error {
+// deref allocates the pointers that lead to a value.
+func deref(value reflect.Value) reflect.Value {
+	for value.Kind() == reflect.Pointer && (!value.IsNil() || value.CanSet()) {
+		if value.IsNil() {
+			value.Set(reflect.New(value.Type().Elem()))
+		}
+		value = value.Elem()
+	}
+	return value
+}
+
+func decodeRow(data []byte, target any) error {
 	var columns map[string]json.RawMessage
-	_, isCustom := any(*row).(json.Unmarshaler)
-	if isCustom || reflect.TypeFor[Row]().Kind() != reflect.Struct || json.Unmarshal(data, &columns) != nil || columns == nil {
-		return unmarshal(data, row)
+	if json.Unmarshal(data, &columns) != nil || columns == nil {
+		return unmarshal(data, target)
+	}
+	row := deref(reflect.ValueOf(target))
+	if _, isCustom := row.Addr().Interface().(json.Unmarshaler); isCustom || row.Kind() != reflect.Struct {
+		return unmarshal(data, target)
 	}
 	fold := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
 	folded := map[string]string{}
@@ -59,18 +78,18 @@ func decodeRow[Row any](data json.RawMessage, row **Row) error {
 		folded[fold(name)] = max(folded[fold(name)], name)
 	}
 
-	*row = new(Row)
-	for _, field := range reflect.VisibleFields(reflect.TypeFor[Row]()) {
+	for _, field := range reflect.VisibleFields(row.Type()) {
 		tag, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		name := cmp.Or(tag, field.Name)
 		if columns[name] == nil {
-			name = folded[fold(name)]
+			name = cmp.Or(folded[fold(name)], folded[fold(field.Name)])
 		}
-		if columns[name] == nil || !field.IsExported() {
+		target, err := row.FieldByIndexErr(field.Index)
+		if err == nil && field.Anonymous && tag == "" && deref(target).Kind() == reflect.Struct {
+			continue // Its fields follow.
+		} else if columns[name] == nil || !field.IsExported() {
 			continue
-		}
-		target, err := reflect.ValueOf(*row).Elem().FieldByIndexErr(field.Index)
-		if err == nil {
+		} else if err == nil {
 			err = decodeColumn(columns[name], target)
 		}
 		if err != nil {
@@ -84,10 +103,8 @@ func decodeRow[Row any](data json.RawMessage, row **Row) error {
 func decodeColumn(data json.RawMessage, field reflect.Value) (err error) {
 	if string(data) == "null" {
 		return nil
-	} else if field.Kind() == reflect.Pointer {
-		field.Set(reflect.New(field.Type().Elem()))
-		field = field.Elem()
 	}
+	field = deref(field)
 	text, target := string(data), field.Addr().Interface()
 	_ = json.Unmarshal(data, &text)
 	if bytes, ok := target.(*[]byte); ok {
@@ -96,12 +113,16 @@ func decodeColumn(data json.RawMessage, field reflect.Value) (err error) {
 		}
 		return err
 	}
-	if err = unmarshal(data, target); err == nil {
+	scanner, isScanner := target.(sql.Scanner)
+	_, isCustom := target.(json.Unmarshaler)
+	// encoding/json would take an object for the fields of such a struct, and ignore it.
+	if isScanner && !isCustom && field.Kind() == reflect.Struct {
+		err = fmt.Errorf("a %s cannot scan it", field.Type())
+	} else if err = unmarshal(data, target); err == nil {
 		return nil
 	}
 	field.SetZero()
-	scanner, isScanner := target.(sql.Scanner)
-	if isScanner && scanner.Scan(text) == nil {
+	if isScanner && (scanner.Scan(text) == nil || scanner.Scan([]byte(text)) == nil) {
 		return nil
 	}
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", time.DateOnly} {
@@ -115,8 +136,10 @@ func decodeColumn(data json.RawMessage, field reflect.Value) (err error) {
 	return err
 }
 
-// isUnfilled reports whether value is a struct with fields, none of which is set.
-func isUnfilled(value any) bool {
-	v := reflect.ValueOf(value)
-	return v.Kind() == reflect.Struct && v.NumField() > 0 && v.IsZero()
+// isMisreadChange reports whether a captured event has left a struct empty.
+func isMisreadChange(stored string, message any) bool {
+	v := reflect.ValueOf(message)
+	var change Change[struct{}]
+	return v.Kind() == reflect.Struct && v.NumField() > 0 && v.IsZero() &&
+		json.Unmarshal([]byte(stored), &change) == nil && change.Op != "" && change.Source.TxID != 0
 }

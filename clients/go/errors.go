@@ -60,12 +60,18 @@ func choiceIn(err error) *chosen {
 	switch err := err.(type) {
 	case *chosen:
 		return err
+	case interface{ As(any) bool }:
+		if c, ok := errors.AsType[*chosen](err.(error)); ok {
+			return c
+		}
 	case interface{ Unwrap() error }:
 		return choiceIn(err.Unwrap())
 	case interface{ Unwrap() []error }:
 		var gravest *chosen
 		for _, inner := range err.Unwrap() {
-			if c := choiceIn(inner); gravest == nil || gravest.outcome == "postpone" || c.outcome == "fail" {
+			c := choiceIn(inner)
+			if gravest == nil || gravest.outcome == "postpone" || c.outcome == "fail" ||
+				c.outcome == gravest.outcome && gravest.delay == nil {
 				gravest = c
 			}
 		}

@@ -3,6 +3,7 @@ package queen
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 )
 
@@ -17,13 +18,6 @@ func Parallel(ctx context.Context, functions ...func(ctx context.Context) error)
 	}
 	defer b.leave()
 	s := b.steps
-	// This counts as the next call, since any branch may make the first one.
-	fork := position{"queen.Parallel", 1}
-	s.locked(func() { s.noteCalled(fork) })
-	if err := b.goOn(fork); err != nil {
-		return err
-	}
-
 	// No failure may pass to b while a branch runs, whose next step would count as going on after it.
 	branches, errs := make([]*branch, len(functions)), make([]error, len(functions))
 	var running sync.WaitGroup
@@ -47,6 +41,16 @@ func Parallel(ctx context.Context, functions ...func(ctx context.Context) error)
 			}
 			b.adopt(branches[i])
 		})
+	}
+	var diverged error
+	s.locked(func() {
+		// A branch that has failed may not have come as far.
+		if s.heldBack != "" && s.exit == nil && failures == nil && slices.ContainsFunc(s.owed, func(d debt) bool { return d.isNext && d.owner == b }) {
+			diverged = s.divergence(b, s.heldBack)
+		}
+	})
+	if diverged != nil {
+		return s.refuse(diverged)
 	}
 
 	// The handler cannot deal with an error while a branch waits, since that branch would go on in a replay.

@@ -40,6 +40,8 @@ type steps struct {
 	isCancelled   bool
 	// skipped is a cancellable step that came after the cancellation, unless a step or wait outside has followed it.
 	skipped string
+	// heldBack is the last call that has waited for another branch to make one that is owed.
+	heldBack string
 }
 
 // position is a step, or the nth wait for a name.
@@ -60,7 +62,8 @@ type debt struct {
 	failed string
 	next   position
 	// The branches within owner begin nothing new until the call is made. Without one, any branch may yet make it.
-	owner *branch
+	owner  *branch
+	isNext bool // It came right after the failure.
 }
 
 func newSteps(ctx context.Context, d *lease, codec Codec) *steps {

@@ -135,7 +135,7 @@ func (r *stepRun) replayFailure(failure *StepError) error {
 			owed := debt{failed: r.Step, next: next}
 			// The first is this branch's next call. The others are children of any branch, or steps of the handler itself.
 			if i == 0 && saved.Outcome == "failed" {
-				owed.owner = r.branch
+				owed.owner, owed.isNext = r.branch, true
 			} else if s.loaded.byKey[savedKey{position: next}].Kind == "saved" {
 				owed.owner = &s.root
 			}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"reflect"
 	"regexp"
@@ -135,15 +136,16 @@ func copyError(err error) errorCopy {
 
 // isLeaf reports whether a value of this type is plain data: a number, text or time, or a list of such.
 func isLeaf(t reflect.Type) bool {
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return t.Elem() != t && isLeaf(t.Elem())
+	for range 3 {
+		if kind := t.Kind(); kind == reflect.Pointer || kind == reflect.Slice || kind == reflect.Array {
+			t = t.Elem()
+		}
 	}
 	return t.Kind() <= reflect.Float64 || t.Kind() == reflect.String ||
 		reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
 
-// copyFields follows no pointer but that to a response. Others lead to clients and requests, which hold credentials,
+// copyFields follows no pointer but those to a response and to embedded structs. Others lead to clients and requests, which hold credentials,
 // and which other goroutines change.
 func copyFields(value reflect.Value, path string, fields map[string]json.RawMessage) {
 	if value.Kind() == reflect.Interface && value.NumMethod() == 0 ||
@@ -151,7 +153,7 @@ func copyFields(value reflect.Value, path string, fields map[string]json.RawMess
 		value = value.Elem()
 	}
 	switch {
-	case !value.IsValid() || value.IsZero() || len(fields) >= 100:
+	case !value.IsValid() || value.IsZero() || len(fields) >= 100 || value.Type() == reflect.TypeFor[url.URL]():
 	case isLeaf(value.Type()) && value.CanInterface():
 		encoded, err := json.Marshal(value.Interface())
 		if err == nil && len(encoded) <= 16_000 && !strings.Contains(string(encoded), `\u0000`) {
@@ -159,6 +161,9 @@ func copyFields(value reflect.Value, path string, fields map[string]json.RawMess
 		}
 	case value.Kind() == reflect.Struct && strings.Count(path, ".") < 3:
 		for field, inner := range value.Fields() {
+			if field.Anonymous {
+				inner = reflect.Indirect(inner)
+			}
 			if (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-" && !secretField.MatchString(field.Name) {
 				copyFields(inner, path+"."+field.Name, fields)
 			}
@@ -220,12 +225,7 @@ func (e *replayedError) As(target any) bool {
 
 // fieldAt follows a path, and allocates the pointers on it. It returns the zero Value if the type has no such field.
 func fieldAt(value reflect.Value, path string) reflect.Value {
-	if value.Kind() == reflect.Pointer && value.CanSet() {
-		if value.IsNil() {
-			value.Set(reflect.New(value.Type().Elem()))
-		}
-		value = value.Elem()
-	}
+	value = deref(value)
 	if path == "" {
 		return value
 	}

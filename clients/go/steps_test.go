@@ -98,6 +98,42 @@ func TestABranchMustKeepItsWay(t *testing.T) {
 	contains(f, job.LastError, `went on to "way 1", but this one to "way 2"`)
 }
 
+func TestAnotherParallelAfterAFailure(t *testing.T) {
+	f, seen := setup(t), &notes{}
+	job := runJob(f, newTask[int](f), func(ctx context.Context, job queen.Job[int]) error {
+		_ = do(ctx, seen, "charge", errBroken)
+		return queen.Parallel(ctx, func(ctx context.Context) error {
+			return errors.Join(do(ctx, seen, fmt.Sprint("way ", job.Attempt), nil), errBroken)
+		})
+	})
+	equal(f, job.State+": "+seen.String(), "dead: charge; way 1")
+	contains(f, job.LastError, `went on to "way 1", but this one to "way 2"`)
+}
+
+// In the second run, the branch that owes the call comes only after the other one has given up.
+func TestABranchThatIsHeldBackRunsLater(t *testing.T) {
+	f, seen := setup(t), &notes{}
+	var runs atomic.Int64
+	job := runJob(f, newTask[int](f), func(ctx context.Context, _ queen.Job[int]) error {
+		run, ended := runs.Add(1), make(chan struct{})
+		_ = do(ctx, seen, "charge", errBroken)
+		return queen.Parallel(ctx, func(ctx context.Context) error {
+			if run == 2 {
+				<-ended
+			}
+			return do(ctx, seen, "refund", nil)
+		}, func(ctx context.Context) error {
+			defer close(ended)
+			if run == 1 {
+				return errBroken
+			}
+			return do(ctx, seen, "apologize", nil)
+		})
+	})
+	equal(f, job.State+": "+seen.String(), "completed: charge; refund; apologize")
+	equal(f, runs.Load() >= 3, true)
+}
+
 // flakyCodec stores all as it is, but fails once for a value with this text.
 type flakyCodec struct {
 	text      string
@@ -122,7 +158,8 @@ func TestNothingFollowsAFailureThatIsNotSaved(t *testing.T) {
 		if do(ctx, seen, "charge", onFirst(job, errors.New("declined"))) == nil {
 			return nil
 		}
-		return queen.Parallel(ctx, func(ctx context.Context) error { return do(ctx, seen, "refund", nil) })
+		return queen.Parallel(ctx, func(ctx context.Context) error { return do(ctx, seen, "refund", nil) },
+			func(ctx context.Context) error { return do(ctx, seen, "apologize", nil) })
 	})
 	equal(f, job.State+": "+seen.String(), "completed: charge; charge")
 }
@@ -140,7 +177,11 @@ func TestACodecMayFailOnAResult(t *testing.T) {
 	equal(f, seen.String(), `could not encode the message with codec "flaky": Encode returned a *errors.errorString; <nil>`)
 }
 
+type Refusal struct{ Reason string }
+
 type richError struct {
+	*Refusal
+	Endpoint url.URL
 	Amount   *big.Int
 	Detail   any
 	Codes    []string
@@ -156,16 +197,16 @@ func TestWhatASavedErrorKeeps(t *testing.T) {
 	secret := http.Header{"Authorization": {"hunter2"}}
 	job := runJob(f, newTask[int](f), func(ctx context.Context, job queen.Job[int]) error {
 		err := do(ctx, &notes{}, "a", errors.Join(
-			&richError{big.NewInt(12), "why", []string{"x"}, "hunter2", []http.Header{secret}, &http.Response{StatusCode: 402, Header: secret}},
+			&richError{&Refusal{"no"}, url.URL{RawQuery: "hunter2"}, big.NewInt(12), "why", []string{"x"}, "hunter2", []http.Header{secret}, &http.Response{StatusCode: 402, Header: secret}},
 			&url.Error{Op: "Get", Err: context.DeadlineExceeded},
 			errorOf(pgx.Connect(ctx, "host="+t.TempDir()+" password=hunter2")),
 			errorOf(pgx.ParseConfig("port=x password=hunter2"))))
 		rich, _ := errors.AsType[*richError](err)
 		request, _ := errors.AsType[*url.Error](err)
-		seen.add("%v %v %v %v %v", rich.Amount, rich.Detail, rich.Codes, rich.Response.StatusCode, request.Timeout())
+		seen.add("%v %v %v %v %v %v", rich.Reason, rich.Amount, rich.Detail, rich.Codes, rich.Response.StatusCode, request.Timeout())
 		return errors.Join(do(ctx, &notes{}, "b", nil), onFirst(job, errBroken))
 	})
-	equal(f, seen.String(), "12 why [x] 402 true; 12 why [x] 402 true")
+	equal(f, seen.String(), "no 12 why [x] 402 true; no 12 why [x] 402 true")
 	equal(f, f.text("SELECT result::text LIKE '%hunter2%' FROM queen.list_steps('@', $1) WHERE kind = 'failure'", job.ID), "f")
 }
 

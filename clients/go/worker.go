@@ -11,7 +11,6 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -162,7 +161,7 @@ func (l Log[M]) consume(w *Worker, group string, hasTransaction bool, handle fun
 	w.add(sourceName{l.Queue, group}, "", cmp.Or(last(options).Start, "earliest"), handler{l.Codec, l.TimeLimit, hasTransaction,
 		func(ctx context.Context, delivery Delivery, stored content) error {
 			message, err := decodeMessage[M](l.Codec, stored)
-			if err == nil && strings.Contains(stored.json, `"txId"`) && isUnfilled(message) {
+			if err == nil && isMisreadChange(stored.json, message) {
 				err = fmt.Errorf("it is the change of a captured table, so its type must be queen.Change[%T]", message)
 			}
 			if err != nil {
