@@ -101,6 +101,8 @@ void plan_resume(Plan &plan);
 void plan_configure(Plan &plan);
 void plan_create_queue(Plan &plan);
 void plan_limit(Plan &plan);
+
+/* problem_actions.cpp */
 void plan_dismiss(Plan &plan);
 
 /* sweeping_actions.cpp */
