@@ -215,6 +215,14 @@ add_to_totals(JobTotals &totals, const JobSample &sample)
 	}
 }
 
+bool
+mostly_fails(const JobFigures &figures, std::int64_t patience, std::int64_t now) noexcept
+{
+	const Streak &streak = figures.failures;
+
+	return lasts(streak, now) && streak.lead >= failing_lead && streak.is_confirmed && now - streak.since >= patience;
+}
+
 } // namespace
 
 void
@@ -323,12 +331,22 @@ JobFigures::minute(int ago, std::int64_t now) const noexcept
 JobHealth
 JobFigures::health(std::int64_t patience, std::int64_t now) const noexcept
 {
-	if (lasts(failures, now) && failures.lead >= failing_lead && failures.is_confirmed &&
-		now - failures.since >= patience)
+	if (mostly_fails(*this, patience, now) || (fails_often(now) && now - share.since >= patience))
 		return JobHealth::failing;
 	if (lasts(postponements, now) && postponements.lead >= postponed_lead && now - postponements.since >= 3 * patience)
 		return JobHealth::postponed;
 	return JobHealth::ok;
+}
+
+Streak
+JobFigures::trouble(std::int64_t patience, std::int64_t now) const noexcept
+{
+	if (health(patience, now) != JobHealth::failing)
+		return postponements;
+	/* near one half, streaks come and go within one stretch of frequent failures */
+	if (mostly_fails(*this, patience, now) && (!fails_often(now) || failures.since <= share.since))
+		return failures;
+	return {.since = share.since, .bad = share.failed, .completed = share.completed};
 }
 
 bool

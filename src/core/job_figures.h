@@ -146,6 +146,9 @@ struct JobFigures
 	/* patience is how long failures must have led. */
 	JobHealth health(std::int64_t patience, std::int64_t now) const noexcept;
 
+	/* The failures or postponements that make it unhealthy. */
+	Streak trouble(std::int64_t patience, std::int64_t now) const noexcept;
+
 	/* Do too many fail, even if most succeed? */
 	bool fails_often(std::int64_t now) const noexcept;
 

@@ -77,7 +77,7 @@ void
 put_type(FunctionCallInfo fcinfo, const TypeStats &stats, core::JobHealth health, bool is_public, TimestampTz now)
 {
 	const core::JobFigures &figures = stats.figures;
-	const core::Streak &streak = health == core::JobHealth::failing ? figures.failures : figures.postponements;
+	const core::Streak streak = figures.trouble(setting_failing_after * USECS_PER_SEC, now);
 	const bool has_text = *stats.error.headline != '\0' &&
 						  (is_public ? exposes_errors : may_see_errors)(&stats.name.tenant, stats.name.queue);
 	const auto text_cell = [](const char *text) { return Cell(*text != '\0' ? text : nullptr); };

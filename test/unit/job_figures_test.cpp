@@ -260,6 +260,11 @@ TEST_F(JobType, FailsOftenOnceAndSteadilyAtAShareOfFailures)
 			}
 			EXPECT_EQ(changes, percent >= 30) << percent << " %, every " << apart;
 			EXPECT_LT(named_after, 2 * minute);
+			if (percent >= 30)
+			{
+				EXPECT_EQ(figures.health(patience, now), JobHealth::failing);
+				EXPECT_EQ(figures.trouble(patience, now).since, figures.share.since);
+			}
 			happen(static_cast<int>(2 * minute / apart), completed, apart);
 			EXPECT_FALSE(figures.fails_often(now));
 		}
