@@ -63,22 +63,6 @@ view_of(const text *value)
 	return {VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)};
 }
 
-/* Does the letter's error contain this text? Keeps no memory. */
-bool
-has_error(TupleTableSlot *slot, const text *part)
-{
-	if (slot_attisnull(slot, dead_col_error + 1))
-		return false;
-
-	const Datum stored = slot_datum(slot, dead_col_error);
-	text *error = DatumGetTextPP(stored);
-	const Datum at = DirectFunctionCall2Coll(textpos, C_COLLATION_OID, PointerGetDatum(error), PointerGetDatum(part));
-
-	if (PointerGetDatum(error) != stored)
-		pfree(error);
-	return DatumGetInt32(at) > 0;
-}
-
 /* A criterion for the other kind of queue would silently select nothing. */
 void
 check_kind(const DeadSelection *selection)
@@ -203,7 +187,7 @@ dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot)
 	for (const Name cause : {selection->cause, selection->filter.cause})
 		if (cause.data != nullptr && !error_has_cause(dead_error(slot), cause))
 			return false;
-	if (selection->error != nullptr && !has_error(slot, selection->error))
+	if (selection->error != nullptr && !error_contains(dead_error(slot), selection->error))
 		return false;
 	return filter_match_slot(&selection->filter, &columns, slot);
 }

@@ -409,9 +409,7 @@ read_open_version(JobWalk *walk, Job *job)
 bool
 has_error(const JobChoice *choice, const Job *job)
 {
-	return choice->error == nullptr ||
-		   (job->last_error != 0 && DatumGetInt32(DirectFunctionCall2Coll(textpos, C_COLLATION_OID, job->last_error,
-																		  PointerGetDatum(choice->error))) > 0);
+	return choice->error == nullptr || error_contains(job->last_error, choice->error);
 }
 
 bool

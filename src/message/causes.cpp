@@ -33,6 +33,20 @@ merge(CauseGroup *group, const CauseGroup &other)
 	}
 }
 
+/* The database's own collation may know no letters beyond ASCII, or make a dotless letter of "I". */
+Oid
+collation_for_case(const text *part)
+{
+	if (std::none_of(VARDATA_ANY(part), VARDATA_ANY(part) + VARSIZE_ANY_EXHDR(part),
+					 [](char byte) { return IS_HIGHBIT_SET(byte); }))
+		return C_COLLATION_OID;
+
+	const Oid unicode = GetSysCacheOid3(COLLNAMEENCNSP, Anum_pg_collation_oid, CStringGetDatum("C.utf8"),
+										Int32GetDatum(GetDatabaseEncoding()), ObjectIdGetDatum(PG_CATALOG_NAMESPACE));
+
+	return OidIsValid(unicode) ? unicode : DEFAULT_COLLATION_OID;
+}
+
 } // namespace
 
 core::ErrorCause
@@ -60,6 +74,25 @@ error_has_cause(Datum error, Name cause)
 	const core::ErrorCause found = cause_of_error(error);
 
 	return found.size == (Size) cause.size && memcmp(found.data, cause.data, found.size) == 0;
+}
+
+bool
+error_contains(Datum error, const text *part)
+{
+	if (error == 0)
+		return false;
+
+	const Oid collation = collation_for_case(part);
+	text *whole = DatumGetTextPP(error);
+	const Datum within = DirectFunctionCall1Coll(lower, collation, PointerGetDatum(whole));
+	const Datum wanted = DirectFunctionCall1Coll(lower, collation, PointerGetDatum(part));
+	const int32 at = DatumGetInt32(DirectFunctionCall2Coll(textpos, C_COLLATION_OID, within, wanted));
+
+	pfree(DatumGetPointer(wanted));
+	pfree(DatumGetPointer(within));
+	if (PointerGetDatum(whole) != error)
+		pfree(whole);
+	return at > 0;
 }
 
 CauseGroup

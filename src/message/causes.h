@@ -17,6 +17,9 @@ core::ErrorCause cause_of_error(Datum error);
 
 bool error_has_cause(Datum error, Name cause);
 
+/* In any letter case. False for 0. Keeps no memory. */
+bool error_contains(Datum error, const text *part);
+
 /* Both are padded with zeros. */
 struct CauseKey
 {
