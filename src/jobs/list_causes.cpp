@@ -29,10 +29,11 @@ enum Option : int
 {
 	opt_after,
 	opt_max_examined,
+	opt_untyped,
 	option_count,
 };
 
-constexpr JsonField option_fields[option_count] = {{"after", TEXTOID}, {"max_examined", INT4OID}};
+constexpr JsonField option_fields[option_count] = {{"after", TEXTOID}, {"max_examined", INT4OID}, {"untyped", BOOLOID}};
 
 Cell
 finite_cell(TimestampTz at)
@@ -41,7 +42,7 @@ finite_cell(TimestampTz at)
 }
 
 void
-count_failures(JobWalk *walk, Name wanted, CauseCounts *counts)
+count_failures(JobWalk *walk, Name wanted, bool only_untyped, CauseCounts *counts)
 {
 	Job job;
 
@@ -54,7 +55,7 @@ count_failures(JobWalk *walk, Name wanted, CauseCounts *counts)
 		const Name type = job_type_of(&job);
 
 		MemoryContextSwitchTo(caller);
-		if (wanted.data != nullptr && !is_same_type(type, wanted))
+		if ((wanted.data != nullptr && !is_same_type(type, wanted)) || (only_untyped && type.data != nullptr))
 			continue;
 
 		/* a job's row does not say when its attempt ended */
@@ -111,7 +112,8 @@ queen_list_job_causes(PG_FUNCTION_ARGS)
 					"queen.list_dead_causes() groups the dead letters of a log queue.");
 	job_reader_require_queue(&reader);
 	job_walk_open(&walk, &reader, &choice, &page, resumes ? &position : nullptr);
-	count_failures(&walk, type, &counts);
+	count_failures(&walk, type, has_argument(options, opt_untyped) && DatumGetBool(options->args[opt_untyped].value),
+				   &counts);
 	for (const CauseGroup *group : counts.ranked(page.max_rows))
 		with_row_context(walk.per_job, [&] { put_group(fcinfo, &reader, group); });
 	if (walk.stopped_early)

@@ -137,7 +137,7 @@ job_causes(Connection &db, const std::string &queue, const std::string &states, 
 							  .named("max_rows", max_rows)
 							  .sql(", options => jsonb_build_object('max_examined', ")
 							  .value(max_examined)
-							  .sql(type == no_type ? Sql(")) WHERE type IS NULL") : Sql("))")));
+							  .sql(type == no_type ? Sql(", 'untyped', true))") : Sql("))")));
 }
 
 } // namespace queen::cli::queries

@@ -115,6 +115,9 @@ type_page(Request &request)
 		data["completed_at"] = time_of(found[0]["last_completed_at"]);
 		data["reset"] = time_of(found[0]["stats_reset"]);
 	}
+	data["is_other"] = name == "other";
+	data["is_untyped"] = name == queries::no_type;
+	data["all_failed"] = Url("/messages", {{"queue", queue}, {"state", failed_states}});
 	request.part(data["history"], [&](Data &part) {
 		add_periods(part, request, period);
 		add_type_charts(part, request.db(), period, queue, name);
@@ -123,7 +126,7 @@ type_page(Request &request)
 			part["rate_chart"] = minute_chart(request.db(), found[0]);
 	});
 	for (const char *state : {"retrying", due_states, "scheduled", "dead"})
-		add_cause_card(data["cause_cards"], request, {queue, filter_for_type(name), state});
+		add_cause_card(data["cause_cards"], request, {queue, name, state});
 	return Response::page("type", name, data);
 }
 
