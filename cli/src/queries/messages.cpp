@@ -8,6 +8,8 @@
 
 #include <algorithm>
 
+#include "queries/waits.h"
+
 namespace queen::cli::queries
 {
 
@@ -125,7 +127,7 @@ tests_of(const Part &part, const MessageSelection &selection)
 	if (part.source != Source::log_timers)
 		return tests;
 	test("partition = ", selection.partition);
-	test("strpos(last_error, ", selection.error, ") > 0");
+	test("strpos(lower(last_error), lower(", selection.error, ")) > 0");
 	test("message @> ", selection.containing, "::jsonb");
 	test("headers @> ", selection.headers, "::jsonb");
 	if (selection.matching)
@@ -155,14 +157,21 @@ columns_of(const Connection &db, Source source, Shape shape)
 			.append(full_content());
 	if (shape != Shape::brief)
 		return Statement(common_columns).sql("last_error, message, payload, headers, ").append(full_content());
-	/* Python names its exception last */
+
+	const Statement progress = source == Source::jobs ? running_progress() : Statement("NULL::text[]");
+
+	/* Python names its exception last. The error of a running job is that of an earlier attempt. */
 	return Statement(common_columns)
 		.append(db.left("last_error", 1000))
 		.sql(" AS last_error, ")
+		.append(progress)
+		.sql(" AS _progress, CASE state WHEN 'running' THEN array_to_string(")
+		.append(progress)
+		.sql(", ' ') ELSE ")
 		.append(db.left("coalesce(CASE WHEN state IN ('retrying', 'dead') THEN last_error END, "
 						"nullif(wait_reason, state), last_error)",
 						65536))
-		.sql(" AS _why, ")
+		.sql(" END AS _why, ")
 		.append(brief_content(db));
 }
 

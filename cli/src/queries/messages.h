@@ -16,6 +16,9 @@ namespace queen::cli::queries
 inline constexpr const char *message_states[] = {"scheduled", "ready",	   "running", "retrying", "waiting", "dead",
 												 "completed", "cancelled", "expired", "replaced", "retained"};
 
+/* In lower case, and without the spaces around it. */
+std::string state_as_typed(std::string_view typed);
+
 /* What is set must all be met. Most members are the arguments of queen.list_jobs. */
 struct MessageSelection
 {
@@ -73,7 +76,7 @@ enum class Shape
 {
 	native, /* the columns of queen.job or of queen.list_messages, type and arguments; otherwise like common */
 	common, /* the same columns for every source */
-	brief,	/* like common, but with _arguments and _why in place of what can be large */
+	brief,	/* like common, but with _arguments, _why and _progress in place of what can be large */
 };
 
 struct MessagePage

@@ -6,7 +6,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cmath>
 #include <map>
 
 #include "output/units.h"
@@ -17,6 +16,21 @@ namespace queen::cli::queries
 
 namespace
 {
+
+/*
+ * Over the columns state, started_at and headers of a job: a row of amount, percent, text and age, if it has reported
+ * progress. A sender can put anything into the header.
+ */
+constexpr Sql job_progress =
+	"(SELECT concat_ws(' of ', rtrim(to_char(done, digits), '.'), "
+	"CASE WHEN done >= 0 AND total > 0 THEN rtrim(to_char(total, digits), '.') END) AS amount, "
+	"CASE WHEN done >= 0 AND total > 0 THEN least(floor(done * 100 / total), 100) END AS percent, "
+	"left(p ->> 'text', 200) AS text, greatest(extract(epoch FROM now()) - at / 1000, 0) AS age "
+	"FROM jsonb_extract_path(headers, 'queen_progress') p, LATERAL (SELECT max(n) FILTER (WHERE k = 'done'), "
+	"max(n) FILTER (WHERE k = 'total'), max(n) FILTER (WHERE k = 'at'), 'FM9,999,999,999,999,999,990.99' "
+	"FROM unnest('{done,total,at}'::text[]) k, LATERAL (SELECT round(v::numeric, 2) FROM jsonb_path_query(p -> k, "
+	"'strict $ ? (@ >= 0 && @ <= 1e18)') v) x (n)) f (done, total, at, digits) "
+	"WHERE at >= CASE state WHEN 'running' THEN extract(epoch FROM started_at) * 1000 - 1 ELSE 0 END) progress";
 
 /* By wait_reason. The server has the sentence for why; a reason of a later version goes without advice. */
 const std::map<std::string_view, Explanation> &
@@ -119,33 +133,26 @@ progress_of(Connection &db, const Row &job)
 	if (job["state"].view() == "completed" || job["headers"].view().find("\"queen_progress\"") == std::string::npos)
 		return std::nullopt;
 
-	/* The row's headers may be masked, and a sender can put anything there. */
-	const Result found = db.run(
-		Statement("SELECT done, total, least(floor(done * 100 / nullif(total, 0)), 100) AS percent, "
-				  "left(p ->> 'text', 200) AS text, extract(epoch FROM now()) - at / 1000 AS age FROM queen.get_job(")
-			.value(job["queue"].text())
-			.sql(", ")
-			.value(job["message_id"].text())
-			.sql(
-				"), jsonb_extract_path(headers, 'queen_progress') p, LATERAL (SELECT max(n) FILTER (WHERE k = 'done'), "
-				"max(n) FILTER (WHERE k = 'total'), max(n) FILTER (WHERE k = 'at') FROM unnest('{done,total,at}'::text[]) k, "
-				"LATERAL (SELECT round(v::numeric, 2) FROM jsonb_path_query(p -> k, "
-				"'strict $ ? (@ >= 0 && @ <= 1e18)') v) x (n)) f (done, total, at) "
-				"WHERE at >= CASE state WHEN 'running' THEN extract(epoch FROM started_at) * 1000 - 1 ELSE 0 END"));
+	/* The row's headers may be masked. */
+	const Result found = db.run(Statement("SELECT progress.* FROM queen.get_job(")
+									.value(job["queue"].text())
+									.sql(", ")
+									.value(job["message_id"].text())
+									.sql("), LATERAL ")
+									.sql(job_progress));
 
 	if (found.empty())
 		return std::nullopt;
+	return JobProgress{found[0]["amount"].text(), found[0]["percent"].text(), found[0]["text"].text(),
+					   found[0]["age"].number()};
+}
 
-	const auto number = [&](const char *column) {
-		const Cell cell = found[0][column];
-
-		return cell.view().ends_with(".00") ? human_count(std::llround(cell.number())) : cell.text();
-	};
-	const bool has_both = !found[0]["done"].is_null() && found[0]["total"].number() > 0;
-
-	return JobProgress{number("done") + (has_both ? " of " + number("total") : ""),
-					   has_both ? found[0]["percent"].text() : "", found[0]["text"].text(),
-					   std::max(0.0, found[0]["age"].number())};
+Statement
+running_progress()
+{
+	return Statement("CASE state WHEN 'running' THEN (SELECT ARRAY[nullif(amount, ''), text] FROM ")
+		.sql(job_progress)
+		.sql(") END");
 }
 
 } // namespace queen::cli::queries

@@ -35,6 +35,9 @@ Explanation explain_job(const Row &job);
 /* For a row of standings_of. */
 std::string explain_standing(const Row &standing);
 
+/* Over the columns of queen.job: an array of the amount and the text that a running job has reported, or null. */
+Statement running_progress();
+
 /* What a job has last said of itself. */
 struct JobProgress
 {

@@ -110,7 +110,10 @@ FlowCard::add_step(Data &rows, const Row &step, std::set<std::string> &failed) c
 		 {"result", is_failure ? Data() : step["result"]},
 		 {"failure", is_failure ? step["result"] : Data()},
 		 {"forget",
-		  can_forget ? request.action("retry-dead", {{"queue", job.queue}, {"id", job.id}, {"forget", name}}) : Data()},
+		  can_forget
+			  ? request.action("retry-dead",
+							   {{"queue", job.queue}, {"id", job.id}, {"forget", name}, {"back", back_to_job(request)}})
+			  : Data()},
 		 {"time", step["finished_at"]},
 		 {"until", step["wait_until"]}});
 }
@@ -192,7 +195,13 @@ signal_for_step(Request &request, const std::string &queue, const std::string &i
 	/* a second wait is listed as NAME#2 */
 	if (const size_t end = name.find_last_not_of("0123456789"); end < name.size() - 1 && name[end] == '#')
 		name.resize(end);
-	return request.action("signal", {{"queue", queue}, {"id", id}, {"step", name}});
+	return request.action("signal", {{"queue", queue}, {"id", id}, {"step", name}, {"back", back_to_job(request)}});
+}
+
+std::string
+back_to_job(const Request &request)
+{
+	return request.url.with("existed", "yes").target();
 }
 
 void

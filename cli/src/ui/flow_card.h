@@ -16,6 +16,9 @@ void add_flow(Data &data, Request &request, const Row &row);
 Data progress_of_step(const Row &step);
 Data signal_for_step(Request &request, const std::string &queue, const std::string &id, const Row &step);
 
+/* An action's way back. A worker may finish the job before its page is shown again, which must not look like a loss. */
+std::string back_to_job(const Request &request);
+
 } // namespace queen::cli::ui
 
 #endif

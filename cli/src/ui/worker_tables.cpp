@@ -3,8 +3,10 @@
  */
 #include "ui/worker_tables.h"
 
+#include "base/text.h"
 #include "output/units.h"
 #include "queries/search.h"
+#include "queries/waits.h"
 #include "ui/figures.h"
 
 namespace queen::cli::ui
@@ -87,8 +89,35 @@ worker_row(Row row, std::initializer_list<const char *> columns)
 	return data;
 }
 
+/* By id, for the jobs that the first processes show. It stays empty for a role that may not read them. */
+std::map<OptionalText, Data>
+progress_of_held(Request &request, const Result &processes, int max_rows)
+{
+	std::vector<OptionalText> queues;
+	std::vector<OptionalText> ids;
+	std::map<OptionalText, Data> lines;
+	Data ignored;
+
+	for (int at = 0; at < std::min(processes.size(), max_rows); at++)
+	{
+		std::ranges::copy(elements_of(processes[at]["job_queues"]), std::back_inserter(queues));
+		std::ranges::copy(elements_of(processes[at]["job_ids"]), std::back_inserter(ids));
+	}
+	request.part(ignored, [&](Data &) {
+		for (const Row job : request.db().run(Statement("SELECT id, ")
+												  .append(queries::running_progress())
+												  .sql(" AS progress FROM unnest(")
+												  .array(queues)
+												  .sql("::text[], ")
+												  .array(ids)
+												  .sql("::uuid[]) h (name, id), queen.get_job(name, id)")))
+			lines[job["id"].text()] = progress_line(request, job["progress"]);
+	});
+	return lines;
+}
+
 Data
-process_row(Row row)
+process_row(Row row, std::map<OptionalText, Data> &progress)
 {
 	const std::vector<OptionalText> queues = elements_of(row["job_queues"]);
 	const std::vector<OptionalText> ids = elements_of(row["job_ids"]);
@@ -98,6 +127,7 @@ process_row(Row row)
 		data[column] = time_of(row[column]);
 	for (size_t at = 0; at < ids.size(); at++)
 		data["jobs"].add({{"short_id", queries::short_id(ids[at].value_or(""))},
+						  {"reported", progress[ids[at]]},
 						  {"url", Url("/message", {{"queue", queues[at]}, {"id", ids[at]}})}});
 	return data;
 }
@@ -119,6 +149,16 @@ handler_row(Row row)
 
 } // namespace
 
+Data
+progress_line(const Request &request, const Cell &progress)
+{
+	const std::vector<OptionalText> parts = elements_of(progress);
+
+	if (parts.empty())
+		return {};
+	return without_blanks(parts[0].value_or("") + " " + (request.mask.is_on() ? "" : parts[1].value_or("")));
+}
+
 void
 add_worker_tables(Data &part, Request &request, const OptionalText &queue, int max_rows)
 {
@@ -127,6 +167,7 @@ add_worker_tables(Data &part, Request &request, const OptionalText &queue, int m
 	const Result processes = find_processes(db, queue);
 	const std::optional<Result> handlers = queries::visible_handlers(db, queue);
 	const int handler_count = handlers ? handlers->size() : 0;
+	std::map<OptionalText, Data> progress = progress_of_held(request, processes, limit);
 	std::vector<OptionalText> known;
 
 	for (int at = 0; at < handler_count; at++)
@@ -142,7 +183,7 @@ add_worker_tables(Data &part, Request &request, const OptionalText &queue, int m
 	{
 		std::ranges::copy(elements_of(processes[at]["sessions"]), std::back_inserter(known));
 		if (at < limit)
-			part["processes"]["rows"].add(process_row(processes[at]));
+			part["processes"]["rows"].add(process_row(processes[at], progress));
 	}
 
 	const Result sessions = find_other_sessions(db, queue, known, limit + 1);

@@ -15,6 +15,9 @@ namespace queen::cli::ui
  */
 void add_worker_tables(Data &part, Request &request, const OptionalText &queue, int max_rows);
 
+/* An array of queries::running_progress as one line. A mask leaves only the amount. */
+Data progress_line(const Request &request, const Cell &progress);
+
 } // namespace queen::cli::ui
 
 #endif

@@ -181,14 +181,12 @@ fill_job(Request &request, Data &data, const Row &job)
 	const bool is_waiting = state == "waiting";
 	const bool can_run = state == "scheduled" || state == "retrying" || is_dead;
 	const bool can_change = can_run || state == "ready";
-	/* a worker may finish the job before its page is shown again, which must not look like a loss */
-	const std::string back = request.url.with("existed", "yes").target();
 	const auto action = [&](bool applies, const char *name, const OptionalText &delay = {}) {
 		return !applies ? Data()
 						: request.action(name, {{"queue", job["queue"].text()},
 												{"id", job["message_id"].text()},
 												{"delay", delay},
-												{"back", back}});
+												{"back", back_to_job(request)}});
 	};
 
 	data["why"] = {
@@ -199,6 +197,7 @@ fill_job(Request &request, Data &data, const Row &job)
 										  : "info"},
 		{"sentence", explanation.why},
 		{"headline", state == "completed" ? "" : abridged(error_headline(job["last_error"].view()), most_dumped)},
+		{"is_earlier", !is_dead && state != "retrying" && job["attempts"].integer() > 0},
 		{"advice", explanation.advice},
 		{"remedy", remedy_of(request, explanation.remedy, job)}};
 	data["run"] = action(can_run, is_dead ? "retry-dead" : "run-job");

@@ -11,6 +11,7 @@
 #include "queries/search.h"
 #include "ui/figures.h"
 #include "ui/type_figures.h"
+#include "ui/worker_tables.h"
 
 namespace queen::cli::ui
 {
@@ -47,6 +48,14 @@ is_unfinished(std::string_view state)
 		   state == "waiting" || state == "dead";
 }
 
+OptionalText
+chosen_state(const Request &request)
+{
+	const std::string state = state_as_typed(request.text("state").value_or(""));
+
+	return state.empty() ? OptionalText() : state;
+}
+
 /* One request's search. */
 class Search
 {
@@ -73,7 +82,8 @@ class Search
 	Connection &db_;
 	const OptionalText queue_;
 	const std::vector<QueueName> queues_;
-	const bool wants_failed_ = request_.text("state") == failed_states;
+	const OptionalText state_ = chosen_state(request_);
+	const bool wants_failed_ = state_ == failed_states;
 	MessageSelection selection_;
 	bool is_filtered_ = false;
 	Time::time_point deadline_;
@@ -94,8 +104,8 @@ Search::Search(Request &request)
 	selection_.key = request.text("key");
 	selection_.partition = request.text("partition");
 	selection_.error = request.text("error");
-	if (const OptionalText state = request.text("state"))
-		selection_.add_states(wants_failed_ ? "retrying,dead" : *state);
+	if (state_)
+		selection_.add_states(wants_failed_ ? "retrying,dead" : *state_);
 	if (const OptionalText id = request.text("id"))
 		selection_.ids = {*id};
 
@@ -193,7 +203,7 @@ Search::fill_tabs(Data &data)
 {
 	const bool has_logs = std::ranges::any_of(queues_, &QueueName::is_log);
 	const bool has_jobs = !std::ranges::all_of(queues_, &QueueName::is_log);
-	const OptionalText current = request_.text("state");
+	const OptionalText current = state_;
 	Counts counts = is_filtered_ ? Counts() : collected_counts(data);
 	std::int64_t total = 0;
 
@@ -242,6 +252,8 @@ Search::add_row(Data &rows, const Row &row, Source source)
 		{"short_id", short_id(id)},
 		{"arguments", row["_arguments"]},
 		{"last_error", row["last_error"].is_null() ? "" : abridged(error_headline(error.view()), longest_headline)},
+		{"is_earlier", state == "running" || state == "waiting"},
+		{"reported", progress_line(request_, row["_progress"])},
 		{"queue_url", first_page().with("queue", queue)},
 		{"took", duration_of(row["duration"])},
 		{"tries", row["attempts"].integer() > 1 ? counted(row["attempts"].integer(), "attempt") : ""},
@@ -373,7 +385,7 @@ Search::fill_rows(Data &data)
 Data
 Search::bulk_buttons(const QueueName &queue, bool is_paged) const
 {
-	const OptionalText state = request_.text("state");
+	const OptionalText state = state_;
 	Data buttons;
 	const auto add = [&](const std::string &label, const char *icon, const char *action, const OptionalText &states) {
 		const Data url = request_.action(
@@ -430,7 +442,7 @@ Search::fill_actions(Data &data) const
 void
 Search::fill_causes(Data &cards) const
 {
-	const OptionalText state = request_.text("state");
+	const OptionalText state = state_;
 	const auto narrows = [&](const char *name) { return name != std::string_view("type") && request_.text(name); };
 
 	if (!state || request_.text("after") || std::ranges::any_of(filters, narrows))
@@ -453,7 +465,7 @@ messages_page(Request &request)
 	constexpr size_t most_suggestions = 500;
 	const OptionalText queue = request.text("queue");
 	Data data = {{"chosen_queue", queue},
-				 {"chosen_state", request.text("state")},
+				 {"chosen_state", chosen_state(request)},
 				 {"queue_page", Url("/queue", {{"name", queue}})},
 				 {"everywhere", request.url.with("queue", {}).with("part", {}).with("after", {})},
 				 {"type_page", queue && request.text("type")

@@ -48,9 +48,9 @@ add_paging(Data &part, const Request &request, const Url &first_page, const std:
 	part["next"] = next ? Data(*next) : Data();
 }
 
-/* One row more than a page, in the order of queue and key. */
+/* One row more than a page, in the order of queue and key; or the rule with this key. */
 Result
-find_rules(Request &request, const OptionalText &queue)
+find_rules(Request &request, const OptionalText &queue, const OptionalText &key)
 {
 	const OptionalText after_queue = queue ? queue : request.text("rules_queue");
 	const auto query = [&](const Statement &queues) {
@@ -66,8 +66,10 @@ find_rules(Request &request, const OptionalText &queue)
 			.sql(" THEN ")
 			.value_or_null(request.text("rules_after"))
 			.sql(" END, ")
-			.value(rows_per_page + 1)
-			.sql(") r ORDER BY queue COLLATE \"C\", timer_key COLLATE \"C\" LIMIT ")
+			.value(key ? INT32_MAX : rows_per_page + 1)
+			.sql(") r WHERE timer_key = coalesce(")
+			.value_or_null(key)
+			.sql(", timer_key) ORDER BY queue COLLATE \"C\", timer_key COLLATE \"C\" LIMIT ")
 			.value(rows_per_page + 1);
 	};
 
@@ -77,9 +79,9 @@ find_rules(Request &request, const OptionalText &queue)
 }
 
 void
-add_rules(Data &part, Request &request, const OptionalText &queue)
+add_rules(Data &part, Request &request, const OptionalText &queue, const OptionalText &only_key = {})
 {
-	const Result rules = find_rules(request, queue);
+	const Result rules = find_rules(request, queue, only_key);
 	std::optional<Url> next;
 
 	for (int i = 0; i < std::min(rules.size(), rows_per_page); i++)
@@ -277,6 +279,8 @@ cron_page(Request &request)
 			 {"error", error_headline(run["error"].view())},
 			 {"short_id", run["message_id"].is_null() ? "" : queries::short_id(run["message_id"].text())},
 			 {"url", Url("/message", {{"queue", queue}, {"id", run["message_id"].optional()}, {"existed", "yes"}})}});
+	request.part(data["rule"],
+				 [&](Data &part) { needing_right("reader", [&] { add_rules(part, request, queue, key); }); });
 	data["has_runs"] = !data["runs"].empty();
 	return Response::page("cron", "Runs of " + key, std::move(data));
 }
