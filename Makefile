@@ -189,6 +189,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/76_job_types.sql \
 	sql/77_workers.sql \
 	sql/78_history.sql \
+	sql/79_problems.sql \
 	sql/80_maintain.sql \
 	sql/82_verify.sql \
 	sql/85_rights.sql \

@@ -27,7 +27,7 @@ groups:
               and increase(queen_job_type_failed_total[1m]) >= 3 and increase(queen_job_type_failed_total[1m] offset 2m) >= 3)
             or (increase(queen_job_type_failed_total[2m]) > increase(queen_job_type_completed_total[2m]) / 19
               and ignoring (alertname, alertstate, severity) ALERTS{alertname="QueenJobsFail"})
-          ) unless ignoring (type, code, subject) queen:problems{code="failing_jobs"} == 0
+          ) unless ignoring (code, subject) label_replace(queen:problems{code="failing_jobs"} == 0, "type", "$1", "subject", "(.*)")
         labels: {severity: warning}
         annotations:
           summary: >-
@@ -57,7 +57,9 @@ groups:
           description: "queen.list_job_causes() groups the errors of jobs, and pg_stat_queen_blocked has those of a log."
 
       - alert: QueenJobsAreOnlyPostponed
-        expr: max without (state, cause) (queen_job_type_trouble_seconds{state="postponed"}) > 600 unless ignoring (type, code, subject) queen:problems{code="postponed_jobs"} == 0
+        expr: |
+          max without (state, cause) (queen_job_type_trouble_seconds{state="postponed"}) > 600
+          unless ignoring (code, subject) label_replace(queen:problems{code="postponed_jobs"} == 0, "type", "$1", "subject", "(.*)")
         labels: {severity: warning}
         annotations:
           summary: >-

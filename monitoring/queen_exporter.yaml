@@ -146,7 +146,7 @@ queen_queue_trouble:
     FROM (SELECT tenant, queue, (pg_catalog.array_agg(last_cause ORDER BY last_error_at DESC NULLS LAST))[1] AS cause,
         sum(failed_by_minute[59] + failed_by_minute[60]) AS failures, sum(completed_by_minute[59] + completed_by_minute[60]) AS completions
       FROM queen.stat_job_types(options => '{"public": true}') GROUP BY tenant, queue HAVING every(state <> 'failing')) t
-    WHERE CASE WHEN t.failures >= t.completions + 10 THEN (t.tenant, t.queue) IN (SELECT tenant, queue FROM queen.list_problems(max_rows => 10000) WHERE code = 'failing_jobs') END
+    WHERE CASE WHEN t.failures >= t.completions + 10 THEN (t.tenant, t.queue) IN (SELECT tenant, queue FROM queen.list_problems(max_rows => 2147483647) WHERE code = 'failing_jobs') END
     ORDER BY t.failures DESC LIMIT 100
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
@@ -161,7 +161,7 @@ queen_flow_trouble:
     SELECT pg_catalog.current_database() AS datname, CASE WHEN p.tenant <> '00000000-0000-0000-0000-000000000000' THEN p.tenant::text END AS tenant,
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(p.queue, 'SQL_ASCII'), 'escape') ELSE p.queue END AS queue,
       greatest(EXTRACT(epoch FROM pg_catalog.clock_timestamp() - p.since), 0) AS seconds
-    FROM queen.list_problems(max_rows => 10000) p
+    FROM queen.list_problems(max_rows => 2147483647) p
     WHERE p.code = 'needs_dead_job'
       AND EXISTS (SELECT FROM queen.pg_stat_queen_queues WHERE waiting > 0)
       AND EXISTS (SELECT FROM queen.pg_stat_queen_queues WHERE dead > 0)
@@ -174,7 +174,7 @@ queen_flow_trouble:
     - queue: { usage: "LABEL", description: "Queue of the jobs that wait" }
     - seconds: { usage: "GAUGE", description: "For how long a job has waited for one that is dead; absent otherwise" }
 
-# The row without a code tells "all is well" from a scrape that has met a lock.
+# The row without a code tells "all is well" from a scrape that has met a lock. The codes take turns, so that none crowds out the alert of another.
 queen_problem:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN p.tenant <> '00000000-0000-0000-0000-000000000000' THEN p.tenant::text END AS tenant,
@@ -182,12 +182,14 @@ queen_problem:
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(p.consumer_group, 'SQL_ASCII'), 'escape') ELSE p.consumer_group END AS consumer_group,
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(p.subject, 'SQL_ASCII'), 'escape') ELSE p.subject END AS subject,
       p.code, p.severity, p.open
-    FROM (SELECT tenant, queue, consumer_group, subject, code, severity, count(*) FILTER (WHERE NOT dismissed) AS open
-      FROM queen.stat_problems(max_rows => 10000, options => '{"with_dismissed": true}') GROUP BY 1, 2, 3, 4, 5, 6
+    FROM (SELECT tenant, queue, consumer_group, nullif(subject, '') AS subject, code, severity, count(*) FILTER (WHERE NOT dismissed) AS open
+      FROM queen.stat_problems(max_rows => 2147483647, options => '{"with_dismissed": true}') GROUP BY 1, 2, 3, 4, 5, 6
       UNION ALL SELECT NULL, NULL, NULL, NULL, NULL, NULL, 0) p
     WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation JOIN pg_catalog.pg_database d ON d.oid = l.database
       WHERE l.mode = 'AccessExclusiveLock' AND c.relnamespace = 'queen'::pg_catalog.regnamespace AND d.datname = pg_catalog.current_database())
-    ORDER BY p.severity = 'notice' NULLS FIRST, p.open = 0, p.severity, p.queue NULLS FIRST, p.code, p.consumer_group, p.subject, p.tenant LIMIT 1001
+    ORDER BY p.severity = 'notice' NULLS FIRST, p.open = 0,
+      pg_catalog.row_number() OVER (PARTITION BY p.code, p.severity, p.open = 0 ORDER BY p.queue NULLS FIRST, p.consumer_group, p.subject, p.tenant),
+      p.severity, p.code LIMIT 1001
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }

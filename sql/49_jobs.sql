@@ -99,7 +99,7 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATH
 COMMENT ON FUNCTION queen.list_job_causes(text, text, text, integer, jsonb) IS
 'Groups failed jobs by type and by the cause of their last error, most frequent first. To include retries that are due, add "ready" and "running" to "state". In states other than retrying and dead, only jobs with a last_error count.
 
-The failure times are when the jobs died, or else began their last attempt, and the example is the latest job. next_run_at is the earliest run_at. Groups beyond max_rows, or beyond the first 10000 found, share a row with a null type and cause. The options max_examined and "after" work as in queen.list_jobs.';
+The failure times are when the jobs died, or else began their last attempt, and the example is the latest job. next_run_at is the earliest run_at. Groups beyond max_rows, or beyond the first 10000 found, share a row with a null type and cause. The options max_examined and "after" work as in queen.list_jobs. The option "untyped" selects the jobs without a type.';
 
 CREATE FUNCTION queen.job_type(message jsonb, headers jsonb, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_job_type';

@@ -75,7 +75,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.in_flight IS 'Messages that consume
 COMMENT ON COLUMN queen.pg_stat_queen_queues.blocked IS 'Messages of a log queue that wait for a failed one before them; an estimate, for all groups together.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.exhausted IS 'Messages of a work queue that have no delivery left; the next dequeue or cleanup that meets them makes them dead letters.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.expired IS 'Messages of a work queue whose time to live is over and that are not deleted yet.';
-COMMENT ON COLUMN queen.pg_stat_queen_queues.oldest_ready_age IS 'How many seconds the oldest ready message has been in the queue; 0 if there is none. An estimate for work queues.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.oldest_ready_age IS 'How many seconds the oldest ready or blocked message has been in the queue; 0 if there is none. An estimate for work queues.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.oldest_in_flight_age IS 'How many seconds the oldest message in flight has been in the queue; 0 if there is none. While an old snapshot is held, messages of long transactions may be missing.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.messages IS 'Stored messages: exact for a work queue, an estimate for a log queue, which keeps consumed messages for a time.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.dead IS 'Dead letters. Exact up to about 20,000 of all queues together; beyond that, the count is spread over several collections.';
@@ -109,7 +109,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_groups.paused IS 'Whether deliveries to th
 COMMENT ON COLUMN queen.pg_stat_queen_groups.ready IS 'Messages that the group has not completed and that are neither in_flight nor blocked; an estimate.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.in_flight IS 'Messages under a lease of the group.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.blocked IS 'Messages that wait for a failed one before them; an estimate.';
-COMMENT ON COLUMN queen.pg_stat_queen_groups.oldest_ready_age IS 'How many seconds the oldest ready message has been in the queue; 0 if there is none.';
+COMMENT ON COLUMN queen.pg_stat_queen_groups.oldest_ready_age IS 'How many seconds the oldest ready or blocked message has been in the queue; 0 if there is none.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.oldest_in_flight_age IS 'How many seconds the oldest message in flight has been in the queue; 0 if there is none.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.collected_at IS 'When this state was collected.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.delivered IS 'Messages that the group has taken since stats_reset. This counter and the following ones are up to date, not as of collected_at.';

@@ -17,7 +17,7 @@ CREATE VIEW queen.pg_stat_queen_job_types AS SELECT * FROM queen.stat_job_types(
 COMMENT ON VIEW queen.pg_stat_queen_job_types IS
 'One row for each type of job that a work queue has delivered, current as of the last commit.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.type IS 'As queen.job_type returns it; null for jobs without a type. Of a job of more than about 2 kB, only the header queen_type is read. "other" is the sum of the types that queen.state_job_types has no room for.';
-COMMENT ON COLUMN queen.pg_stat_queen_job_types.state IS '"failing" while most attempts fail, "postponed" while jobs are only ever postponed, and otherwise "ok".';
+COMMENT ON COLUMN queen.pg_stat_queen_job_types.state IS '"failing" while most attempts fail or more than a tenth of the first attempts do, "postponed" while jobs are only ever postponed, and otherwise "ok".';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.state_since IS 'The first of those failures or postponements; null if the state is "ok".';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.completed IS 'Jobs that were completed.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.failed IS 'Attempts that failed, timed out or rolled back. A timeout is counted when the job is delivered again, or ends.';

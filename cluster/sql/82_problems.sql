@@ -84,21 +84,28 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION queen_proxy.merge_list_problems(of_queue text, max_rows integer, of_tenant uuid, OUT severity text, OUT code text, OUT tenant uuid,
-	OUT queue text, OUT consumer_group text, OUT since timestamptz, OUT message text, OUT detail text, OUT hint text, OUT total bigint)
+CREATE FUNCTION queen_proxy.merge_stat_problems(of_queue text, max_rows integer, of_tenant uuid, options jsonb, OUT severity text, OUT code text,
+	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT since timestamptz, OUT message text, OUT detail text, OUT hint text, OUT total bigint,
+	OUT subject text, OUT message_id uuid, OUT dismissed boolean, OUT as_seen text)
 RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	WITH own AS (SELECT * FROM queen_proxy.cluster_problems() WHERE (queue = of_queue AND tenant = of_tenant) IS NOT FALSE),
+	WITH found AS MATERIALIZED (SELECT * FROM queen_proxy.cluster_problems()),
+	own AS (SELECT * FROM found WHERE (queue = of_queue AND tenant = of_tenant) IS NOT FALSE AND (options ->> 'only_dismissed')::boolean IS NOT TRUE),
 	-- the map is read by the first
-	theirs AS (SELECT * FROM queen_proxy.all_list_problems(of_queue, max_rows, of_tenant) WHERE (SELECT count(*) >= 0 AND queen_proxy.has_usable_map() FROM own))
-	SELECT p.*, ((SELECT count(*) FROM own) + (SELECT coalesce(sum(total), 0) FROM (SELECT DISTINCT node, total FROM theirs) t))::bigint FROM (
-		SELECT severity, code, tenant, queue, NULL, since, message, detail, hint FROM own
+	theirs AS (
+		SELECT * FROM queen_proxy.all_stat_problems(of_queue, max_rows, of_tenant, options) WHERE (SELECT count(*) >= 0 AND queen_proxy.has_usable_map() FROM found))
+	SELECT severity, code, tenant, queue, consumer_group, since, message, detail, hint,
+		((SELECT count(*) FROM own) + (SELECT coalesce(sum(total), 0) FROM (SELECT DISTINCT node, total FROM theirs) t))::bigint, subject, message_id, dismissed, as_seen
+	FROM (
+		SELECT severity, code, tenant, queue, NULL AS consumer_group, since, message, detail, hint, NULL AS subject, NULL::uuid AS message_id, false AS dismissed, NULL AS as_seen
+		FROM own
 		UNION ALL
 		SELECT severity, code, tenant, queue, consumer_group, since, format('%s (node %s)', message, node), detail,
 			-- the proxy's functions instead of the node's, but not within a quoted name
 			regexp_replace(hint, $r$\mqueen\.(?=list_|configure|unsubscribe|resume|skip|extend_all|change_visibility|status|run_job|grant_|(?:declare|drop)_handler|retry_blocked|dismiss_problem|(?:retry|delete)_dead)(?=(?:[^']*'[^']*')*[^']*$)$r$,
-				'queen_cluster.', 'g')
+				'queen_cluster.', 'g'),
+			subject, message_id, dismissed, as_seen
 		FROM theirs) p
-	ORDER BY array_position('{critical, warning}', severity), queue COLLATE "C" NULLS FIRST, code, message COLLATE "C" LIMIT queen_proxy.row_limit(max_rows)
+	ORDER BY dismissed, array_position('{critical, warning}', severity), queue COLLATE "C" NULLS FIRST, code, message COLLATE "C" LIMIT queen_proxy.row_limit(max_rows)
 $$;
 
 -- The order of the sums cannot be told from a page of each node, so all queues are read. A consumer attends every node, and counts once.

@@ -28,7 +28,7 @@ bool
 spans_tenants(const char *name)
 {
 	return strcmp(name, "status") == 0 || strcmp(name, "list_problems") == 0 || strcmp(name, "throughput") == 0 ||
-		   strcmp(name, "stat_history") == 0;
+		   strcmp(name, "stat_history") == 0 || strcmp(name, "stat_problems") == 0;
 }
 
 Entry

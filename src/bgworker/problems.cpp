@@ -69,6 +69,7 @@ constexpr Diagnosis diagnoses[] = {
 	{"cleaning", "behind", Severity::warning, "retention_behind", "Old messages are not deleted in time"},
 	{"state", "off", Severity::warning, "stale_statistics", "The state of the queues is not collected", true},
 	{"state", "no room", Severity::warning, "stale_statistics", "The state of the queues is not collected", true},
+	{"state", "none yet", Severity::notice, "stale_statistics", "The state of the queues is not collected yet", true},
 	{"state", "incomplete", Severity::warning, "incomplete_statistics", "Not all queues are watched", true},
 	{"limits", "overflowing", Severity::warning, "limits_overflow", "Limits do not fit into memory"},
 	{"dedup", "overflowing", Severity::warning, "dedup_overflow", "Dedup keys do not fit into memory"},
@@ -167,26 +168,44 @@ add_horizon(LocalArray<Problem> *problems, bool sees_holder)
 
 /* Add those of one queue, or of all for an empty row. Returns how many more there are than max_rows has let it add. */
 int64
-add_queues(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const QueueRow &only, int64 max_rows,
-		   const Dismissals &dismissals, LocalArray<Problem> *problems)
+add_queues(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const QueueRow &only, int64 max_rows, Listed listed,
+		   LocalArray<Problem> *problems)
 {
 	const bool is_one = only.queue_id != 0;
-	const auto is_hidden = [&](const Problem &problem) { return dismissals.hide(problem); };
+	const Dismissals dismissals = dismissals_read();
+	const auto is_hidden = [&](const Problem &problem) { return !listed.has(problem.is_dismissed); };
 
 	handler_problems_find(fcinfo, tenant, is_one ? &only : nullptr, problems);
+	for (Problem &of_handler : *problems)
+		of_handler.errors = error_bits(of_handler.detail);
 	flow_problems_find(fcinfo, tenant, only.queue_id, problems);
 	loss_problems_find(fcinfo, tenant, only.queue_id, problems);
 	capture_problems_find(fcinfo, is_one ? &only.tenant : tenant, is_one ? only.name : nullptr, problems);
 	cron_problems_find(fcinfo, is_one ? &only.tenant : tenant, is_one ? only.name : nullptr, problems);
 	type_problems_find(fcinfo, tenant, only.queue_id, problems);
+	for (Problem &problem : *problems)
+		problem.is_dismissed = dismissals.hide(problem);
 
 	const int64 so_far = problems->count;
-	const int64 found = queue_problems_find(fcinfo, tenant, only.queue_id, max_rows, dismissals, problems);
+	const int64 found = queue_problems_find(fcinfo, tenant, only.queue_id, max_rows, dismissals, listed, problems);
 	const int64 left_out = found - (problems->count - so_far);
 
+	if (has_met_lock())
+		problems->append({Severity::notice, "incomplete_statistics", "Some problems could not be looked for",
+						  "A table of queen is locked.", "If this lasts, pg_locks shows who has the lock."});
 	/* only now, or the dismissal of failing types would bring up the problems that they stand for */
 	problems->count = (int) (std::remove_if(problems->begin(), problems->end(), is_hidden) - problems->begin());
 	return left_out;
+}
+
+void
+put_problem(FunctionCallInfo fcinfo, const Problem &problem, int64 total)
+{
+	put_row(fcinfo,
+			{severity_names[(int) problem.severity], problem.code, problem.tenant, problem.queue, problem.group,
+			 null_if(problem.since == 0, problem.since), problem.message, problem.detail, problem.hint, total,
+			 problem.subject, datum_cell(uuid_to_datum(problem.message_id), problem.message_id == core::Uuid{}),
+			 problem.is_dismissed, problem.queue != nullptr ? dismissal_as_text(dismissal_of(problem)) : nullptr});
 }
 
 } // namespace
@@ -203,12 +222,17 @@ queen_list_problems(PG_FUNCTION_ARGS)
 	int64 left = max_rows_argument(fcinfo, arg_max_rows);
 	LocalArray<Problem> problems = {};
 	QueueRow only = {};
-	NullableDatum with_dismissed = {};
+	constexpr JsonField fields[] = {{"with_dismissed", BOOLOID}, {"only_dismissed", BOOLOID}};
+	NullableDatum options[lengthof(fields)];
 
-	if (constexpr JsonField options[] = {{"with_dismissed", BOOLOID}}; PG_NARGS() > arg_options)
-		json_object_read(json_field_jsonb(fcinfo->args[arg_options]), "options", options, &with_dismissed, "option");
+	json_object_read(PG_NARGS() > arg_options ? json_field_jsonb(fcinfo->args[arg_options]) : nullptr, "options",
+					 fields, options, "option");
+
+	const Listed listed = {!json_option_flag(options[1]), json_option_flag(options[0]) || json_option_flag(options[1])};
+
 	if (has_argument(fcinfo, arg_queue))
 		queue_get(tenant != nullptr ? tenant : setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
+	(void) has_met_lock();
 	add_status(&problems, sees_all_queues);
 	add_collector(&problems, sees_all_statistics(fcinfo));
 	if (sees_all_queues)
@@ -219,19 +243,14 @@ queen_list_problems(PG_FUNCTION_ARGS)
 		space_problems_find(&problems);
 	}
 
-	const Dismissals dismissals = dismissals_read();
-	const int64 left_out = add_queues(fcinfo, tenant, only, left,
-									  DatumGetBool(with_dismissed.value) ? Dismissals{} : dismissals, &problems);
+	const int64 left_out = add_queues(fcinfo, tenant, only, left, listed, &problems);
 
 	InitMaterializedSRF(fcinfo, 0);
-	for (Severity severity : {Severity::critical, Severity::warning, Severity::notice})
-		for (const Problem &problem : problems)
-			if (problem.severity == severity && left-- > 0)
-				put_row(fcinfo, {severity_names[(int) severity], problem.code, problem.tenant, problem.queue,
-								 problem.group, null_if(problem.since == 0, problem.since), problem.message,
-								 problem.detail, problem.hint, problems.count + left_out, problem.subject,
-								 datum_cell(uuid_to_datum(problem.message_id), problem.message_id == core::Uuid{}),
-								 dismissals.hide(problem)});
+	for (const bool is_dismissed : {false, true})
+		for (const Severity severity : {Severity::critical, Severity::warning, Severity::notice})
+			for (const Problem &problem : problems)
+				if (problem.is_dismissed == is_dismissed && problem.severity == severity && left-- > 0)
+					put_problem(fcinfo, problem, problems.count + left_out);
 	return (Datum) 0;
 }
 
@@ -240,13 +259,21 @@ Datum
 queen_dismiss_problem(PG_FUNCTION_ARGS)
 {
 	LocalArray<Problem> problems = {};
+	constexpr JsonField fields[] = {{"restore", BOOLOID}, {"as_seen", TEXTOID, true}};
+	NullableDatum options[lengthof(fields)];
 	QueueRow queue;
 	int32 count = 0;
 
 	guard_write("queen.dismiss_problem()");
 	queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &queue);
-	check_no_options(fcinfo);
+	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", fields, options, "option");
 
+	const bool restores = json_option_flag(options[0]);
+	const LocalArray<Dismissal> seen =
+		options[1].isnull ? LocalArray<Dismissal>{} : dismissals_from_text(TextDatumGetCString(options[1].value));
+	const auto was_seen = [&](const Problem &problem) {
+		return options[1].isnull || std::ranges::any_of(seen, [&](const Dismissal &it) { return it.covers(problem); });
+	};
 	const char *code = dismissal_code(name_to_cstring(name_argument(fcinfo, 1, "code")));
 	const char *group = has_filter(fcinfo, 2, "consumer_group") ? TextDatumGetCString(PG_GETARG_DATUM(2)) : nullptr;
 	const char *subject = has_filter(fcinfo, 3, "subject") ? TextDatumGetCString(PG_GETARG_DATUM(3)) : nullptr;
@@ -254,12 +281,12 @@ queen_dismiss_problem(PG_FUNCTION_ARGS)
 		return wanted == nullptr || (value != nullptr && strcmp(wanted, value) == 0);
 	};
 
-	(void) add_queues(fcinfo, &queue.tenant, queue, PG_INT32_MAX, dismissals_read(), &problems);
+	(void) add_queues(fcinfo, &queue.tenant, queue, PG_INT32_MAX, {!restores, restores}, &problems);
 	for (const Problem &problem : problems)
 		if (problem.queue != nullptr && strcmp(dismissal_code(problem.code), code) == 0 &&
-			matches(group, problem.group) && matches(subject, problem.subject))
+			matches(group, problem.group) && matches(subject, problem.subject) && was_seen(problem))
 		{
-			dismissal_store(queue.queue_id, problem);
+			(restores ? dismissal_delete : dismissal_store)(queue.queue_id, problem);
 			count++;
 		}
 	return Int32GetDatum(count);

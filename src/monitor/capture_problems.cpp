@@ -41,7 +41,8 @@ examine_capture(const Capture &found, LocalArray<Problem> *problems)
 						  .hint = obstacle.hint,
 						  .tenant = &found.tenant,
 						  .queue = capture.queue,
-						  .subject = table_name(capture.source)});
+						  .subject = table_name(capture.source),
+						  .errors = error_bits(obstacle.message)});
 	UnlockRelationOid(found.source, AccessShareLock);
 }
 
@@ -50,10 +51,14 @@ examine_gaps(const QueueRow *queue, const GroupRow &group, std::span<const Gap> 
 {
 	const char *name = quote_literal_cstr(queue->name);
 	const Gap *latest = nullptr;
+	uint64 causes = 0;
 
 	for (const Gap &gap : gaps)
-		if (!names_have(gap.rebuilt, group.name) && (latest == nullptr || gap.note.at > latest->note.at))
-			latest = &gap;
+		if (!names_have(gap.rebuilt, group.name))
+		{
+			causes |= error_bits(gap.cause);
+			latest = latest == nullptr || gap.note.at > latest->note.at ? &gap : latest;
+		}
 	if (latest != nullptr)
 		problems->append(
 			{.severity = Severity::critical,
@@ -67,7 +72,9 @@ examine_gaps(const QueueRow *queue, const GroupRow &group, std::span<const Gap> 
 			 .since = latest->note.at,
 			 .tenant = DatumGetUUIDP(queue->values[queue_col_tenant]),
 			 .queue = queue->name,
-			 .group = group.name});
+			 .group = group.name,
+			 .seen_at = latest->note.at,
+			 .errors = causes});
 }
 
 Problem
@@ -94,7 +101,8 @@ problem_of_resend(const QueueRow *queue, const Resend &resend)
 					: "End the transaction that has locked the table, or its next row.",
 		.tenant = DatumGetUUIDP(queue->values[queue_col_tenant]),
 		.queue = queue->name,
-		.group = resend.group};
+		.group = resend.group,
+		.errors = error_bits(resend.error)};
 }
 
 /* For a producer, who may know neither the groups nor the rows. */

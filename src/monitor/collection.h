@@ -102,11 +102,12 @@ struct Tally
 	int64 count = 0;
 	TimestampTz first = DT_NOEND;
 	TimestampTz last = DT_NOBEGIN;
+	uint64 errors = 0; /* see error_bits in problem.h */
 
 	void
 	add(const Tally &more)
 	{
-		*this = {count + more.count, Min(first, more.first), Max(last, more.last)};
+		*this = {count + more.count, Min(first, more.first), Max(last, more.last), errors | more.errors};
 	}
 };
 
@@ -172,8 +173,8 @@ struct QueueState
 	int64 partitions;
 	int64 delay;	   /* for which its options hold back each message */
 	QueueGauges total; /* of all priorities */
-	Tally new_dead;	   /* these two leave out the letters that were dismissed */
-	Tally unseen_dead;
+	Tally new_dead;
+	Tally all_dead;
 	JobTroubles troubles;
 	Tally late_timers;
 	Tally failing_timers;

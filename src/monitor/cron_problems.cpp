@@ -20,8 +20,6 @@ namespace queen
 namespace
 {
 
-constexpr int max_examined_rules = 1000;
-
 /* A run that now and then lasts into the next is what skip_while is for. More than that is a warning. */
 constexpr int64 many_skipped = 3;
 constexpr int64 skipping_for_long = USECS_PER_MINUTE;
@@ -87,7 +85,8 @@ add_failed_runs(const RuleCase &rule)
 	const char *error = has_letter ? slot_cstring(rule.finder->letters.slot, dead_col_error) : nullptr;
 	Problem *problem = rule.add(Severity::warning, "cron_run_failed", "has failed", since);
 
-	problem->renewed_at = last->finished_at;
+	/* a later run may have ended in a transaction that is still open */
+	problem->renewed_at = problem->seen_at = last->finished_at;
 	problem->message_id = has_letter ? last->message_id : core::Uuid{};
 	problem->detail = psprintf("Its last run %s %s ago%s.%s",
 							   last->outcome == RunOutcome::dead	  ? "died"
@@ -174,7 +173,7 @@ cron_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const char 
 	if (!try_to_read({Table::cron_runs}))
 		return;
 
-	const LocalArray<TimerName> names = cron_rules_with_open_runs(tenant, queue, max_examined_rules, nullptr);
+	const LocalArray<TimerName> names = cron_rules_with_open_runs(tenant, queue);
 	JobFinder finder;
 	RuleTable rules;
 
@@ -190,10 +189,14 @@ cron_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const char 
 		if (!may_use_queue(fcinfo, Right::admin, name.queue) || !keyed_row_find(&rules, &name, finder.snapshot, &row))
 			continue;
 		(void) queue_find(name.tenant, name.queue, &of);
-		if (const RuleCase rule = {&finder, name, of.queue_id, of.kind == QueueKind::log,
-								   cron_runs_read(name, finder.snapshot), problems};
-			rule.runs.count > 0)
-			examine_rule(rule, &row);
+
+		const RuleCase rule = {
+			&finder, name, of.queue_id, of.kind == QueueKind::log, cron_runs_read(name, finder.snapshot), problems};
+
+		if (rule.runs.count == 0)
+			continue;
+		examine_rule(rule, &row);
+		pfree(rule.runs.items);
 	}
 	rule_table_close(&rules);
 	job_finder_close(&finder);

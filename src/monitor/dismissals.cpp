@@ -8,6 +8,7 @@
 #include "core/bytes.h"
 #include "core/key_hash.h"
 #include "queue/queues.h"
+#include "server/calls/json.h"
 #include "server/tables/table_access.h"
 
 namespace queen
@@ -34,15 +35,15 @@ constexpr int64 hidden_without_beginning = USECS_PER_DAY;
 int64
 hash_of_problem(const Problem &problem)
 {
-	/* these have a subject only while they concern a single type */
-	const bool is_of_types = strcmp(problem.code, "failing_jobs") == 0 || strcmp(problem.code, "postponed_jobs") == 0;
 	StringInfoData name;
 
 	initStringInfo(&name);
 	appendBinaryStringInfo(&name, (const char *) problem.tenant->data, UUID_LEN);
-	for (const char *part :
-		 {problem.queue, dismissal_code(problem.code), problem.group, is_of_types ? nullptr : problem.subject})
+	for (const char *part : {problem.queue, dismissal_code(problem.code), problem.group, problem.subject})
 		appendBinaryStringInfo(&name, part != nullptr ? part : "", part != nullptr ? (int) strlen(part) + 1 : 1);
+	/* the jobs without a type are not the whole queue */
+	if (problem.subject != nullptr && *problem.subject == '\0')
+		appendStringInfoChar(&name, '\0');
 
 	const core::Uuid hash = core::key_hash({(const uint8 *) name.data, (Size) name.len});
 
@@ -63,6 +64,24 @@ open_dismissals(IndexScan *scan, LOCKMODE mode)
 	index_scan_open(scan, Table::dismissals, {dismissal_col_queue_id + 1, dismissal_col_problem + 1}, mode);
 }
 
+/* The errors follow the code after a slash. A row without them covers all errors. */
+Dismissal
+read_dismissal(TupleTableSlot *slot)
+{
+	const char *errors = strchr(slot_cstring(slot, dismissal_col_code), '/');
+
+	return {slot_int8(slot, dismissal_col_problem), slot_int8(slot, dismissal_col_seen_at),
+			slot_int8(slot, dismissal_col_weight),
+			errors != nullptr ? (uint64) strtoull(errors + 1, nullptr, 16) : PG_UINT64_MAX};
+}
+
+/* The nodes of a cluster may have the same problem, each with its own causes. */
+uint64
+this_node()
+{
+	return hash_bytes_uint32_extended(own_install_id(), GetSystemIdentifier() + MyDatabaseId);
+}
+
 } // namespace
 
 const char *
@@ -71,23 +90,68 @@ dismissal_code(const char *code)
 	return strcmp(code, "new_dead_letters") == 0 ? "unseen_dead_letters" : code;
 }
 
-TimestampTz
-Dismissals::seen_at(const Problem &problem) const
+bool
+Dismissal::covers(const Problem &present) const
 {
-	const Entry *entry =
-		entries.table != nullptr && problem.queue != nullptr ? entries.find(hash_of_problem(problem)) : nullptr;
+	const TimestampTz began = Max(present.since, present.renewed_at);
+	/* or the problem would come and go while two errors take turns */
+	const uint64 all_errors = present.errors | (present.earlier_at > seen_at ? present.earlier_errors : 0);
 
-	return entry != nullptr ? entry->seen_at : DT_NOBEGIN;
+	return problem == hash_of_problem(present) &&
+		   seen_at >= (began != 0 ? began : GetCurrentTimestamp() - hidden_without_beginning) &&
+		   weight_of(present) <= weight && (all_errors & ~errors) == 0;
+}
+
+Dismissal
+dismissal_of(const Problem &problem)
+{
+	return {hash_of_problem(problem), problem.seen_at != 0 ? problem.seen_at : GetCurrentTimestamp(),
+			weight_of(problem), problem.errors};
+}
+
+const char *
+dismissal_as_text(const Dismissal &dismissal)
+{
+	return psprintf("%llx-%llx-%llx-%llx-%llx", (unsigned long long) dismissal.problem,
+					(unsigned long long) this_node(), (unsigned long long) dismissal.seen_at,
+					(unsigned long long) dismissal.weight, (unsigned long long) dismissal.errors);
+}
+
+LocalArray<Dismissal>
+dismissals_from_text(const char *text)
+{
+	LocalArray<Dismissal> found = {};
+
+	do
+	{
+		unsigned long long problem, node, seen_at, weight, errors;
+		int length = 0;
+
+		if (sscanf(text, "%16llx-%16llx-%16llx-%16llx-%16llx %n", &problem, &node, &seen_at, &weight, &errors,
+				   &length) != 5)
+			ereport(ERROR, errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("invalid value for option as_seen: %s",
+						   json_string(pnstrdup(text, (Size) pg_mbcliplen(text, (int) strlen(text), 100)))),
+					errhint("Pass values of the column as_seen of queen.stat_problems(), separated by spaces."));
+		if (node == this_node())
+			found.append({(int64) problem, (TimestampTz) seen_at, (int64) weight, (uint64) errors});
+		text += length;
+	} while (*text != '\0');
+	return found;
+}
+
+const Dismissal *
+Dismissals::find(const Problem &problem) const
+{
+	return entries.table != nullptr && problem.queue != nullptr ? entries.find(hash_of_problem(problem)) : nullptr;
 }
 
 bool
 Dismissals::hide(const Problem &problem) const
 {
-	const TimestampTz began = Max(problem.since, problem.renewed_at);
-	const TimestampTz seen = seen_at(problem);
+	const Dismissal *dismissal = find(problem);
 
-	return seen != DT_NOBEGIN && seen >= (began != 0 ? began : GetCurrentTimestamp() - hidden_without_beginning) &&
-		   weight_of(problem) <= entries.find(hash_of_problem(problem))->weight;
+	return dismissal != nullptr && dismissal->covers(problem);
 }
 
 Dismissals
@@ -104,10 +168,10 @@ dismissals_read()
 		if (found.entries.table == nullptr)
 			found.entries.create("queen dismissals");
 
-		Dismissals::Entry *entry = found.entries.enter(slot_int8(scan.slot, dismissal_col_problem));
+		const Dismissal row = read_dismissal(scan.slot);
 
-		if (const TimestampTz seen_at = slot_int8(scan.slot, dismissal_col_seen_at); seen_at > entry->seen_at)
-			*entry = {entry->problem, seen_at, slot_int8(scan.slot, dismissal_col_weight)};
+		if (Dismissal *entry = found.entries.enter(row.problem); row.seen_at > entry->seen_at)
+			*entry = row;
 	}
 	index_scan_close(&scan);
 	return found;
@@ -116,24 +180,47 @@ dismissals_read()
 void
 dismissal_store(int64 queue_id, const Problem &problem)
 {
-	const int64 hash = hash_of_problem(problem);
+	Dismissal dismissal = dismissal_of(problem);
+	ItemPointerData tid;
+	IndexScan scan;
+	const auto add_earlier = [&](TupleTableSlot *slot) {
+		tid = slot->tts_tid;
+		/* the errors that were dismissed since the problem began stay so */
+		if (const Dismissal earlier = read_dismissal(slot);
+			problem.since != 0 && earlier.seen_at >= problem.since && earlier.errors != PG_UINT64_MAX)
+			dismissal.errors |= earlier.errors;
+	};
+
+	open_dismissals(&scan, RowExclusiveLock);
+
+	const bool exists =
+		find_and_lock_row(scan.table, scan.index, {queue_id, dismissal.problem}, LockTupleExclusive, add_earlier);
 	const Datum values[dismissal_cols] = {
 		Int64GetDatum(queue_id),
-		Int64GetDatum(hash),
-		TimestampTzGetDatum(problem.seen_at != 0 ? problem.seen_at : GetCurrentTimestamp()),
-		Int64GetDatum(weight_of(problem)),
-		CStringGetTextDatum(problem.code),
+		Int64GetDatum(dismissal.problem),
+		TimestampTzGetDatum(dismissal.seen_at),
+		Int64GetDatum(dismissal.weight),
+		CStringGetTextDatum(psprintf("%s/%llx", problem.code, (unsigned long long) dismissal.errors)),
 		CStringGetTextDatum(GetUserNameFromId(GetUserId(), false))};
 	const bool nulls[dismissal_cols] = {};
+
+	if (exists)
+		update_row(scan.table, tid, dismissal_cols, values, nulls);
+	else
+		(void) insert_row_unless_exists(scan.table, dismissal_cols, values, nulls);
+	index_scan_close(&scan);
+}
+
+void
+dismissal_delete(int64 queue_id, const Problem &problem)
+{
 	ItemPointerData tid;
 	IndexScan scan;
 
 	open_dismissals(&scan, RowExclusiveLock);
-	if (find_and_lock_row(scan.table, scan.index, {queue_id, hash}, LockTupleExclusive,
+	if (find_and_lock_row(scan.table, scan.index, {queue_id, hash_of_problem(problem)}, LockTupleExclusive,
 						  [&](TupleTableSlot *slot) { tid = slot->tts_tid; }))
-		update_row(scan.table, tid, dismissal_cols, values, nulls);
-	else
-		(void) insert_row_unless_exists(scan.table, dismissal_cols, values, nulls);
+		delete_row(scan.table, &tid);
 	index_scan_close(&scan);
 }
 

@@ -11,28 +11,55 @@
 namespace queen
 {
 
+/* A problem as somebody has seen it. */
+struct Dismissal
+{
+	int64 problem; /* a hash of its code and of what it is about */
+	TimestampTz seen_at;
+	int64 weight;
+	uint64 errors;
+
+	/* Is it the same problem, and has it no new cause? */
+	bool covers(const Problem &present) const;
+};
+
+Dismissal dismissal_of(const Problem &problem);
+
+/* The column as_seen of queen.stat_problems. */
+const char *dismissal_as_text(const Dismissal &dismissal);
+
+/* Reads such texts, which spaces separate (22023), and leaves out those of a cluster's other nodes. */
+LocalArray<Dismissal> dismissals_from_text(const char *text);
+
 struct Dismissals
 {
-	struct Entry
-	{
-		int64 problem;
-		TimestampTz seen_at;
-		int64 weight;
-	};
+	LocalHash<Dismissal> entries; /* not created if there are none */
 
-	LocalHash<Entry> entries; /* not created if there are none */
-
-	/* As of when the problem was dismissed, or DT_NOBEGIN. Only its code and what it is about count. */
-	TimestampTz seen_at(const Problem &problem) const;
+	/* Null if the problem was never dismissed. */
+	const Dismissal *find(const Problem &problem) const;
 
 	bool hide(const Problem &problem) const;
+};
+
+/* Which problems a caller wants. */
+struct Listed
+{
+	bool open;
+	bool dismissed;
+
+	bool
+	has(bool is_dismissed) const
+	{
+		return is_dismissed ? dismissed : open;
+	}
 };
 
 /* Waits for no lock: while the table is locked, there are none. */
 Dismissals dismissals_read();
 
-/* Waits for another dismissal of the same problem. */
+/* These wait for another change of the same dismissal. */
 void dismissal_store(int64 queue_id, const Problem &problem);
+void dismissal_delete(int64 queue_id, const Problem &problem);
 
 void dismissals_forget_dropped();
 

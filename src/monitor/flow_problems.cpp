@@ -16,7 +16,7 @@ namespace queen
 namespace
 {
 
-/* Of each queue. */
+/* Of each queue, once a job has been found. */
 constexpr int max_examined = 1000;
 
 bool
@@ -56,7 +56,7 @@ examine_flows(JobFinder *finder, IndexScan *scan, const QueueRow *queue, LocalAr
 
 	/* the newest first, since the links of jobs that have given up stay as long as the dead letter */
 	for (index_scan_start(scan, {queue->queue_id});
-		 examined < max_examined && index_scan_next(scan, BackwardScanDirection); examined++)
+		 (examined < max_examined || count == 0) && index_scan_next(scan, BackwardScanDirection); examined++)
 		if (const JobLink link = link_read(scan->slot); link.job.id != last && is_held_up(finder, link))
 		{
 			last = link.job.id;
@@ -72,12 +72,12 @@ examine_flows(JobFinder *finder, IndexScan *scan, const QueueRow *queue, LocalAr
 		problems->append(
 			{Severity::warning, "needs_dead_job",
 			 psprintf("Queue \"%s\" has jobs that wait for dead ones", queue->name),
-			 psprintf("%s%s cannot go on. Job %s needs %s.", examined == max_examined ? "At least " : "",
+			 psprintf("%s%s cannot go on. Job %s needs %s.", examined >= max_examined ? "At least " : "",
 					  counted(count, "job"), uuid_text(oldest.job.id), link_need_in_words(oldest, dead_queue)),
 			 psprintf("Retry the dead job with queen.run_job(%s, '%s'), or cancel the one that waits.",
 					  quote_literal_cstr(dead_queue), uuid_text(oldest.need.id)),
 			 oldest.dead_since, DatumGetUUIDP(queue->values[queue_col_tenant]), queue->name, nullptr, nullptr,
-			 oldest.job.id, newest});
+			 oldest.job.id, newest, newest, count});
 }
 
 } // namespace

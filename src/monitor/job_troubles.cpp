@@ -5,6 +5,7 @@
  */
 #include "monitor/job_troubles.h"
 
+#include "monitor/problem.h"
 #include "server/calls/uuids.h"
 #include "server/memory/row_context.h"
 #include "server/processes/agenda.h"
@@ -27,6 +28,23 @@ add_trouble(JobTrouble *trouble, const JobTrouble &more)
 		trouble->worst = more.worst;
 		trouble->example = more.example;
 	}
+}
+
+/* Add a job that an error has sent back. */
+void
+add_with_error(JobTrouble *trouble, TupleTableSlot *slot, int64 badness, MemoryContext per_job)
+{
+	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
+	JobTrouble job = {{1, enqueued_at, enqueued_at}, badness, uuid_from_datum(slot_datum(slot, message_col_id))};
+
+	if (trouble->jobs.count < max_errors_read)
+		with_row_context(per_job, [&] {
+			MessageRow row;
+
+			message_row_read(slot, &row);
+			job.jobs.errors = error_bits(slot, message_col_last_error, type_of_row(&row));
+		});
+	add_trouble(trouble, job);
 }
 
 /* Jobs without a type need have nothing in common. Those of a cron rule pile up if they outlast several of its periods. */
@@ -68,15 +86,13 @@ note_running(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, Timest
 
 /* A job that comes back soon polls for something, and nothing limits that. One that is put off for long has a plan. */
 void
-note_postponed(JobTroubles *troubles, TupleTableSlot *slot, TimestampTz now)
+note_postponed(JobTroubles *troubles, TupleTableSlot *slot, TimestampTz now, MemoryContext per_job)
 {
 	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
 
 	if (!slot_attisnull(slot, message_col_last_error + 1) && !awaits_step(slot) &&
 		enqueued_at <= now - long_postponed && slot_int8(slot, message_col_visible_at) <= now + long_postponed)
-		add_trouble(
-			&troubles->put_off,
-			{{1, enqueued_at, enqueued_at}, now - enqueued_at, uuid_from_datum(slot_datum(slot, message_col_id))});
+		add_with_error(&troubles->put_off, slot, now - enqueued_at, per_job);
 }
 
 void
@@ -116,17 +132,15 @@ job_troubles_note(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, T
 	if (delivery_tag_returns(tag, has_no_tag).uncounted >= many_interruptions)
 		with_row_context(per_job, [&] { note_restarted(troubles, slot); });
 	if (slot_attisnull(slot, message_col_delivered_at + 1))
-		return note_postponed(troubles, slot, now);
+		return note_postponed(troubles, slot, now, per_job);
 
 	const bool is_running =
 		!slot_attisnull(slot, message_col_receipt + 1) && slot_int8(slot, message_col_visible_at) > now;
 	const int64 failures = DatumGetInt16(slot_datum(slot, message_col_attempts)) - is_running;
-	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
 	const TimestampTz old_at = slot_int8(slot, message_col_delivered_at) + core::least_overdue;
 
 	if (failures >= many_failures)
-		add_trouble(&troubles->failing,
-					{{1, enqueued_at, enqueued_at}, failures, uuid_from_datum(slot_datum(slot, message_col_id))});
+		add_with_error(&troubles->failing, slot, failures, per_job);
 	if (!is_running)
 		return;
 	if (old_at > now)

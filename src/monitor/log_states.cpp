@@ -14,6 +14,8 @@
 #include "log/catalog/push_feed.h"
 #include "log/segments/cursors.h"
 #include "log/segments/positions.h"
+#include "monitor/problem.h"
+#include "monitor/published.h"
 #include "server/clock.h"
 #include "server/processes/agenda.h"
 #include "upkeep/partition_watch.h"
@@ -103,6 +105,7 @@ struct Group
 	uint64 bit;		   /* in WatchedPartition.groups; 0 after a queue's first 64 groups, which then cost a seek each */
 	const Group *next; /* of the same queue */
 	int64 min_age;	   /* of its queue */
+	Tally was_stuck;   /* in the previous collection */
 };
 
 struct Log
@@ -158,7 +161,7 @@ time_after(LogStatePass *pass, const Group *group, const WatchedPartition *ends,
 	return pair->next_at != 0 ? pair->next_at : DT_NOEND;
 }
 
-/* Also between its delays, or the problem would come and go with each attempt. */
+/* A message that was stuck stays so until it is completed, or the problem would come and go with each attempt. */
 void
 add_if_stuck(LogStatePass *pass, const Group *group, const WatchedPartition *ends, const Cursor *cursor,
 			 int64 committed, bool is_leased, bool is_blocked)
@@ -168,15 +171,21 @@ add_if_stuck(LogStatePass *pass, const Group *group, const WatchedPartition *end
 	const TimestampTz retry_at = is_blocked ? cursor->blocked_until : DT_NOBEGIN;
 	Blocks *blocks = &group->state->blocks;
 
-	if (pushed_at == DT_NOEND || (failures < many_failures && !(retry_at >= pushed_at + long_block &&
-																(failures > 2 || retry_at > pass->now + short_retry))))
+	if (pushed_at == DT_NOEND)
+		return;
+
+	const bool waits_long = retry_at >= pushed_at + long_block && (failures > 2 || retry_at > pass->now + short_retry);
+	const bool was_stuck = pushed_at >= group->was_stuck.first && pushed_at <= group->was_stuck.last;
+	const bool reads_error = cursor->last_error != nullptr && blocks->stuck.count < max_errors_read;
+
+	if (failures < many_failures && !waits_long && !was_stuck)
 		return;
 	if (blocks->stuck.count == 0 || failures > blocks->worst_failures)
 	{
 		blocks->worst_id = ends->partition_id;
 		blocks->worst_failures = failures;
 	}
-	blocks->stuck.add({1, pushed_at, pushed_at});
+	blocks->stuck.add({1, pushed_at, pushed_at, reads_error ? error_bits(text_to_cstring(cursor->last_error)) : 0});
 }
 
 void
@@ -363,10 +372,22 @@ add_to_queue(Gauges *queue, const Gauges &group)
 }
 
 void
+recall_stuck(LogStatePass *pass)
+{
+	PublishedRows rows = published_open(own_install_id());
+
+	for (int i = 0; i < rows.group_count; i++)
+		if (Group *group = pass->groups.find(rows.group(i).group_id))
+			group->was_stuck = rows.group(i).blocks.stuck;
+	published_close(&rows);
+}
+
+void
 run_pass(LogStatePass *pass, Collection *collection)
 {
 	SegmentTable segments;
 
+	recall_stuck(pass);
 	cache.pass++;
 	/* in case of an error, which leaves is_completed wrong */
 	cache.valid_until = DT_NOBEGIN;

@@ -5,12 +5,63 @@
  */
 #include "monitor/problem.h"
 
+#include <utility>
+
 #include "core/error_headlines.h"
+#include "message/causes.h"
 #include "server/calls/clipping.h"
-#include "server/calls/json.h"
 
 namespace queen
 {
+
+namespace
+{
+
+constinit bool met_lock = false;
+
+bool
+try_to_lock(Oid relation)
+{
+	const bool is_locked = ConditionalLockRelationOid(relation, AccessShareLock);
+
+	met_lock |= !is_locked;
+	return is_locked;
+}
+
+uint64
+bits_of(const core::ErrorCause &cause, Name type)
+{
+	return cause_bits(hash_bytes((const unsigned char *) cause.data, (int) cause.size), type);
+}
+
+} // namespace
+
+uint64
+cause_bits(uint32 hash_of_cause, Name type)
+{
+	const uint64 hash =
+		hash_bytes_extended((const unsigned char *) (type.size > 0 ? type.data : ""), type.size, hash_of_cause);
+	uint64 bits = 0;
+
+	for (int i = 0; i < 4; i++)
+		bits |= UINT64CONST(1) << (hash >> (6 * i) & 63);
+	return bits;
+}
+
+uint64
+error_bits(const char *error, Name type)
+{
+	return error != nullptr ? bits_of(core::error_cause(error), type) : 0;
+}
+
+uint64
+error_bits(TupleTableSlot *slot, int column, Name type)
+{
+	bool isnull;
+	const Datum error = slot_getattr(slot, column + 1, &isnull);
+
+	return isnull ? 0 : bits_of(cause_of_error(error), type);
+}
 
 const char *
 hint_for_retrying(const char *queue)
@@ -51,15 +102,23 @@ duration_in_words(int64 microseconds)
 	return counted(Max(microseconds / USECS_PER_SEC, 1), "second");
 }
 
-/* Unlike the names of queues, errors may have control characters, so they are quoted as JSON. */
+/* Errors have quotes of their own, so this one gets none, and ends the text. */
 const char *
 error_remark(const char *error)
 {
 	constexpr Size max_bytes = 255;
 	const std::string_view line = core::error_headlines(error != nullptr ? error : "").main;
 	const int size = clipped_length(line.data(), (int) line.size(), (int) Min(line.size(), max_bytes));
+	StringInfo remark = makeStringInfo();
 
-	return size == 0 ? "" : psprintf(" The last error is %s.", json_string(pnstrdup(line.data(), (Size) size)));
+	if (size > 0)
+		appendStringInfoString(remark, " The last error is: ");
+	for (const char byte : line.substr(0, (Size) size))
+		if ((unsigned char) byte < ' ' || byte == '\x7f')
+			appendStringInfo(remark, "\\u%04x", byte);
+		else
+			appendStringInfoChar(remark, byte);
+	return remark->data;
 }
 
 bool
@@ -67,7 +126,7 @@ try_to_read(std::initializer_list<Table> tables)
 {
 	for (const Table which : tables)
 	{
-		if (!ConditionalLockRelationOid(table_oid(which), AccessShareLock))
+		if (!try_to_lock(table_oid(which)))
 			return false;
 
 		Relation table = open_table(which, AccessShareLock);
@@ -75,7 +134,7 @@ try_to_read(std::initializer_list<Table> tables)
 
 		table_close(table, NoLock);
 		for (int i = 0; i < list_length(indexes); i++)
-			if (!ConditionalLockRelationOid(list_nth_oid(indexes, i), AccessShareLock))
+			if (!try_to_lock(list_nth_oid(indexes, i)))
 				return false;
 	}
 	return true;
@@ -85,6 +144,12 @@ bool
 try_to_read_jobs()
 {
 	return try_to_read({Table::queues, Table::dead_letters, Table::messages, Table::job_steps});
+}
+
+bool
+has_met_lock()
+{
+	return std::exchange(met_lock, false);
 }
 
 } // namespace queen

@@ -42,14 +42,8 @@ add_symptom(ProblemSearch *search, const QueueState &queue, const GroupState *gr
 	/* workers may have come and gone while the oldest message has stayed */
 	if (symptom.rule == Rule::no_consumer)
 		symptom.renewed_at = Max((group != nullptr ? group->trend : queue.trend).last[trend_delivered], 0);
-	if (!search->dismissals->hide({.severity = symptom.severity,
-								   .code = rule_codes[(int) symptom.rule],
-								   .since = symptom.since == DT_NOEND ? 0 : symptom.since,
-								   .tenant = &queue.tenant,
-								   .queue = queue.name,
-								   .group = group != nullptr ? group->name : nullptr,
-								   .renewed_at = symptom.renewed_at,
-								   .extent = extent_of(symptom)}))
+	symptom.is_dismissed = search->dismissals->hide(problem_without_words(symptom, queue, group));
+	if (search->listed.has(symptom.is_dismissed))
 		search->symptoms.append(symptom);
 }
 
@@ -131,7 +125,8 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 					 .rule = Rule::blocked_partitions,
 					 .since = group->blocks.stuck.first,
 					 .count = group->blocks.stuck.count,
-					 .renewed_at = group->blocks.stuck.last});
+					 .renewed_at = group->blocks.stuck.last,
+					 .errors = group->blocks.stuck.errors});
 	else if (group != nullptr && gauges.in_flight > 0 && trend.holding_since <= rows.now - running_for_long &&
 			 gauges.oldest_in_flight <= trend.holding_since)
 		add(Severity::warning, Rule::long_running, trend.holding_since, 1);
@@ -179,13 +174,21 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 		add(Severity::warning, Rule::old_backlog, gauges.oldest_ready, gauges.ready);
 }
 
+/* A type's problem stands for those of single jobs. Once it is dismissed, it stands only for the errors that were seen. */
 bool
-types_have(const ProblemSearch *search, const QueueState &queue, const char *code)
+types_have(const ProblemSearch *search, const QueueState &queue, const char *code, const JobTrouble &trouble)
 {
-	return std::ranges::any_of(*search->others, [&](const Problem &other) {
-		return other.queue != nullptr && strcmp(other.queue, queue.name) == 0 && strcmp(other.code, code) == 0 &&
-			   memcmp(other.tenant, &queue.tenant, UUID_LEN) == 0;
-	});
+	uint64 unseen = trouble.jobs.errors;
+	bool has_any = false;
+
+	for (const Problem &other : *search->others)
+		if (other.queue != nullptr && strcmp(other.queue, queue.name) == 0 && strcmp(other.code, code) == 0 &&
+			memcmp(other.tenant, &queue.tenant, UUID_LEN) == 0)
+		{
+			has_any = true;
+			unseen &= other.is_dismissed ? ~search->dismissals->find(other)->errors : 0;
+		}
+	return has_any && unseen == 0;
 }
 
 /* The figures of types are lost in a crash, and the next retries may be hours away. */
@@ -205,7 +208,8 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 					 .rule = rule,
 					 .since = tally.first,
 					 .count = tally.count,
-					 .renewed_at = Max(tally.last, 0)});
+					 .renewed_at = Max(tally.last, 0),
+					 .errors = tally.errors});
 	};
 	const JobTroubles &troubles = queue.troubles;
 
@@ -222,11 +226,10 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 		add(Severity::warning, Rule::failing_timers, queue.failing_timers);
 	if (const Tally &dead = queue.new_dead; dead.last > rows.now - news_period)
 		add(Severity::warning, Rule::new_dead_letters, {Max(dead.count, 1), Min(dead.first, dead.last), dead.last});
-	/* a dismissal of these lasts until another one dies */
 	else if (queue.total.dead >= many_dead)
-		add(Severity::warning, Rule::many_dead_letters, {queue.total.dead, DT_NOEND, Max(queue.unseen_dead.last, 1)});
-	else if (queue.unseen_dead.count > 0)
-		add(Severity::notice, Rule::unseen_dead_letters, queue.unseen_dead);
+		add(Severity::warning, Rule::many_dead_letters, {queue.total.dead, DT_NOEND, queue.all_dead.last});
+	else if (queue.all_dead.count > 0)
+		add(Severity::notice, Rule::unseen_dead_letters, queue.all_dead);
 	if (queue.trend.last[trend_expired] > rows.now - news_period)
 		add(Severity::warning, Rule::expired_jobs, {0, DT_NOEND, queue.trend.last[trend_expired]});
 	if (troubles.overdue.jobs.count > 0)
@@ -237,10 +240,10 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 			Rule::long_running, troubles.overdue.jobs);
 	if (troubles.restarted.jobs.count > 0)
 		add(Severity::warning, Rule::restarted_jobs, troubles.restarted.jobs);
-	if (troubles.put_off.jobs.count > 0 && !types_have(search, queue, "postponed_jobs"))
+	if (troubles.put_off.jobs.count > 0 && !types_have(search, queue, "postponed_jobs", troubles.put_off))
 		add(Severity::warning, Rule::postponed_jobs, troubles.put_off.jobs);
 	if ((troubles.failing.jobs.count == 0 && !has_unnoticed_retries(queue)) ||
-		types_have(search, queue, "failing_jobs"))
+		types_have(search, queue, "failing_jobs", troubles.failing))
 		return;
 	if (troubles.failing.jobs.count > 0)
 		add(Severity::warning, Rule::jobs_keep_failing, troubles.failing.jobs);
@@ -291,12 +294,12 @@ open_case(const ProblemSearch *search, const Symptom &symptom, Case *found)
 
 int64
 queue_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queue_id, int64 max_rows,
-					const Dismissals &dismissals, LocalArray<Problem> *problems)
+					const Dismissals &dismissals, Listed listed, LocalArray<Problem> *problems)
 {
 	/* this reads the rights, so that they need no catalog under the lock */
 	ProblemSearch search = {
-		fcinfo,		 tenant,	   may_use_all_queues(fcinfo, Right::admin), attendance_read(), problems,
-		&dismissals, roster_read()};
+		fcinfo, tenant,		  may_use_all_queues(fcinfo, Right::admin), attendance_read(), problems, &dismissals,
+		listed, roster_read()};
 	LocalArray<Symptom> &symptoms = search.symptoms;
 
 	/* most of the time, this spares each backlog the search */

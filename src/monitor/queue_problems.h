@@ -10,11 +10,11 @@ namespace queen
 {
 
 /*
- * Add the worst max_rows problems that the caller of fcinfo may see and nobody has dismissed, the worst first, and return how many
- * there are. A null tenant and a queue_id of 0 mean all. Raises.
+ * Add the worst max_rows problems that the caller of fcinfo may see, the worst first and the dismissed last, and return how many
+ * there are. A null tenant and a queue_id of 0 mean all. Those of the job types must be in the array. Raises.
  */
 int64 queue_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queue_id, int64 max_rows,
-						  const Dismissals &dismissals, LocalArray<Problem> *problems);
+						  const Dismissals &dismissals, Listed listed, LocalArray<Problem> *problems);
 
 } // namespace queen
 

@@ -6,7 +6,7 @@
 #include "monitor/side_counts.h"
 
 #include "message/dead_letters.h"
-#include "monitor/dismissals.h"
+#include "monitor/problem.h"
 #include "server/processes/agenda.h"
 #include "server/tables/damage.h"
 #include "server/tables/relations.h"
@@ -34,9 +34,8 @@ struct SideCounts
 {
 	SideCountsKey key;
 	int64 count[priority_count];
-	TimestampTz seen_at; /* of its letters; 0: not looked up yet */
 	Tally new_dead;
-	Tally unseen_dead;
+	Tally all_dead;
 	Tally late_timers;
 	Tally failing_timers;
 };
@@ -55,7 +54,6 @@ struct Counter
 	BlockNumber next;
 	TimestampTz counted_from; /* when these two passes began */
 	TimestampTz counting_from;
-	Dismissals dismissals; /* during a step */
 };
 
 constinit Counter counters[] = {
@@ -73,15 +71,6 @@ key_of_name(const pg_uuid_t *tenant, Name name)
 			{hash_bytes_extended(bytes, name.size, 0), hash_bytes_extended(bytes, name.size, 1)}};
 }
 
-/* Up to when a queue's letters have been dismissed. */
-TimestampTz
-letters_seen_at(const Counter *counter, TupleTableSlot *slot)
-{
-	return counter->dismissals.seen_at({.code = "unseen_dead_letters",
-										.tenant = DatumGetUUIDP(slot_datum(slot, dead_col_tenant)),
-										.queue = slot_cstring(slot, dead_col_queue)});
-}
-
 void
 tally_row(const Counter *counter, TupleTableSlot *slot, SideCounts *counts)
 {
@@ -90,15 +79,13 @@ tally_row(const Counter *counter, TupleTableSlot *slot, SideCounts *counts)
 
 	if (is_dead)
 	{
-		if (counts->seen_at == 0)
-			counts->seen_at = letters_seen_at(counter, slot);
-		if (at > counts->seen_at)
-			counts->unseen_dead.add({1, at, at});
-		if (at > Max(counts->seen_at, counter->counting_from - news_period))
+		counts->all_dead.add({1, at, at});
+		if (at > counter->counting_from - news_period)
 			counts->new_dead.add({1, at, at});
 	}
 	else if (DatumGetInt32(slot_datum(slot, timer_col_attempts)) > 0)
-		counts->failing_timers.add({1, at, at});
+		counts->failing_timers.add(
+			{1, at, at, counts->failing_timers.count < max_errors_read ? error_bits(slot, timer_col_last_error) : 0});
 	/* it may have been scheduled for the past */
 	else if (const TimestampTz due = Max(at, slot_int8(slot, timer_col_updated_at));
 			 Max(due, slot_int8(slot, timer_col_visible_at)) < counter->counting_from - late_after)
@@ -145,7 +132,6 @@ count_blocks(Counter *counter, Relation table, Snapshot snapshot, BlockNumber st
 	ItemPointerSet(&last, stop - 1, MaxOffsetNumber);
 	/* so that a damaged page is passed over */
 	counter->next++;
-	counter->dismissals = counter->table == Table::dead_letters ? dismissals_read() : Dismissals{};
 	scan = table_beginscan_tidrange(table, snapshot, &first, &last, SO_NONE);
 	for (int64 rows = 0; table_scan_getnextslot_tidrange(scan, ForwardScanDirection, slot); rows++)
 	{
@@ -204,7 +190,7 @@ add_side_count(QueueState *queue, const SideCountsKey &key)
 			for (int i = 0; i < priority_count; i++)
 				queue->gauges[queue->kind == QueueKind::work ? i : 0].*counter.gauge += counts->count[i];
 			queue->new_dead.add(counts->new_dead);
-			queue->unseen_dead.add(counts->unseen_dead);
+			queue->all_dead.add(counts->all_dead);
 			queue->late_timers.add(counts->late_timers);
 			queue->failing_timers.add(counts->failing_timers);
 		}

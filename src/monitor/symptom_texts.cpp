@@ -130,7 +130,43 @@ with_example(Problem problem, const Case &it, const JobTrouble &trouble, const c
 	return problem;
 }
 
+/* The times of messages and timers do not tell when they began to fail, nor those of dead letters when they were committed. */
+int64
+extent_of(const Symptom &symptom, const QueueState &queue)
+{
+	switch (symptom.rule)
+	{
+		case Rule::blocked_partitions:
+		case Rule::jobs_keep_failing:
+		case Rule::restarted_jobs:
+		case Rule::failing_timers:
+			return symptom.count;
+		case Rule::new_dead_letters:
+		case Rule::unseen_dead_letters:
+		case Rule::many_dead_letters:
+			/* one more letter outweighs the step down from a warning to a notice */
+			return 2 * queue.all_dead.count;
+		default:
+			return 0;
+	}
+}
+
 } // namespace
+
+Problem
+problem_without_words(const Symptom &symptom, const QueueState &queue, const GroupState *group)
+{
+	return {.severity = symptom.severity,
+			.code = rule_codes[(int) symptom.rule],
+			.since = symptom.since == DT_NOEND ? 0 : symptom.since,
+			.tenant = &queue.tenant,
+			.queue = queue.name,
+			.group = group != nullptr ? group->name : nullptr,
+			.renewed_at = symptom.renewed_at,
+			.extent = extent_of(symptom, queue),
+			.errors = symptom.errors,
+			.is_dismissed = symptom.is_dismissed};
+}
 
 Problem
 put_into_words(const ProblemSearch *search, const Case &it)
@@ -152,20 +188,13 @@ put_into_words(const ProblemSearch *search, const Case &it)
 							 ? "call queen.retry_dead"
 							 : "replay from the first with queen.seek, which keeps the order of events";
 	const auto problem = [&](const char *predicate, const char *detail, const char *hint) {
-		return Problem{symptom.severity,
-					   rule_codes[(int) symptom.rule],
-					   psprintf("%s %s", subject, predicate),
-					   detail,
-					   has_handler ? hint_for_handler(symptom.rule, trend, hint) : hint,
-					   symptom.since == DT_NOEND ? 0 : symptom.since,
-					   &it.queue.tenant,
-					   it.queue.name,
-					   is_group ? it.group.name : nullptr,
-					   nullptr,
-					   {},
-					   symptom.renewed_at,
-					   it.collected_at,
-					   extent_of(symptom)};
+		Problem found = problem_without_words(symptom, it.queue, is_group ? &it.group : nullptr);
+
+		found.message = psprintf("%s %s", subject, predicate);
+		found.detail = detail;
+		found.hint = has_handler ? hint_for_handler(symptom.rule, trend, hint) : hint;
+		found.seen_at = it.collected_at;
+		return found;
 	};
 
 	switch (symptom.rule)
@@ -266,9 +295,9 @@ put_into_words(const ProblemSearch *search, const Case &it)
 								it, it.queue.troubles.put_off, psprintf("was enqueued %s ago", age));
 		case Rule::unseen_dead_letters:
 			return problem(
-				psprintf("has %s that nobody has dealt with", counted(symptom.count, "dead letter")),
-				psprintf("The last %s died %s ago.", noun,
-						 duration_in_words(GetCurrentTimestamp() - it.queue.unseen_dead.last)),
+				psprintf("has %s", counted(symptom.count, "dead letter")),
+				psprintf("The last %s died %s ago, and nobody has retried or deleted it.", noun,
+						 duration_in_words(GetCurrentTimestamp() - it.queue.all_dead.last)),
 				psprintf("queen.list_dead_causes(%s) groups their errors. Fix the cause, and %s. To keep them "
 						 "as they are, call queen.dismiss_problem(%s, 'unseen_dead_letters').",
 						 queue, remedy, queue));

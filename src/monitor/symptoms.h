@@ -59,12 +59,16 @@ struct Symptom
 	int64 queue_id;
 	int64 group_id;
 	TimestampTz renewed_at; /* see Problem */
+	uint64 errors;
 	const RosterEntry *lost_worker;
+	bool is_dismissed;
 
 	/* For a heap: is it less urgent? */
 	bool
 	operator<(const Symptom &other) const
 	{
+		if (is_dismissed != other.is_dismissed)
+			return is_dismissed;
 		if (severity != other.severity)
 			return severity > other.severity;
 		if (rule != other.rule)
@@ -77,12 +81,8 @@ struct Symptom
 	}
 };
 
-/* Their times are those of messages, which may have begun to fail much later. */
-inline int64
-extent_of(const Symptom &symptom)
-{
-	return symptom.rule == Rule::blocked_partitions || symptom.rule == Rule::jobs_keep_failing ? symptom.count : 0;
-}
+/* What a dismissal compares. */
+Problem problem_without_words(const Symptom &symptom, const QueueState &queue, const GroupState *group);
 
 struct ProblemSearch
 {
@@ -92,6 +92,7 @@ struct ProblemSearch
 	Attendance attendance;
 	const LocalArray<Problem> *others;
 	const Dismissals *dismissals;
+	Listed listed;
 	LocalArray<RosterEntry> workers;
 	bool has_lost_workers;
 	LocalArray<Symptom> symptoms;

@@ -21,58 +21,27 @@ namespace queen
 namespace
 {
 
-constexpr int max_named = 3;
-
-struct TroubledType
-{
-	const char *type;  /* empty: none */
-	const char *error; /* empty: none during the streak */
-	core::Streak streak;
-};
-using TroubledTypes = LocalArray<TroubledType>;
-
-struct QueueTypes
+/* The types of a queue that do not count as failing, each by itself. */
+struct OtherTypes
 {
 	int64 queue_id;
-	pg_uuid_t tenant;
-	const char *name;
+	const TypeName *name; /* of one of them */
 	core::QueueFailures failures;
-	TroubledTypes failing;
-	TroubledTypes postponed;
 	TimestampTz error_at;
-	const char *error; /* the last one of any type */
+	const char *error; /* the last one */
+	uint64 errors;
 };
 
-void
-examine(QueueTypes *queue, const TypeStats &stats, TimestampTz now)
+const TypeName *
+copy_of(const TypeName &name)
 {
-	const core::JobHealth health = stats.figures.health(setting_failing_after * USECS_PER_SEC, now);
-	const auto error = [&] {
-		return pstrdup(may_see_errors(&stats.name.tenant, stats.name.queue) ? stats.error.headline
-																			: stats.error.error_class);
-	};
-	const auto add = [&](TroubledTypes *types, const core::Streak &streak) {
-		types->append({pstrdup(stats.name.type), stats.error_at >= streak.since ? error() : "", streak});
-	};
+	return (const TypeName *) memcpy(palloc(sizeof(TypeName)), &name, sizeof(TypeName));
+}
 
-	if (queue->name == nullptr)
-		*queue = {
-			.queue_id = queue->queue_id, .tenant = stats.name.tenant, .name = pstrdup(stats.name.queue), .error = ""};
-	queue->failures.add(stats.figures, now);
-	/* near one half, streaks come and go within one stretch of frequent failures */
-	if (const core::FailureShare &share = stats.figures.share;
-		stats.figures.fails_often(now) && now - share.since >= setting_failing_after * USECS_PER_SEC &&
-		(health != core::JobHealth::failing || share.since < stats.figures.failures.since))
-		add(&queue->failing, {.since = share.since, .bad = share.failed, .completed = share.completed});
-	else if (health == core::JobHealth::failing)
-		add(&queue->failing, stats.figures.failures);
-	else if (health == core::JobHealth::postponed)
-		add(&queue->postponed, stats.figures.postponements);
-	if (stats.error_at > queue->error_at)
-	{
-		queue->error_at = stats.error_at;
-		queue->error = error();
-	}
+const char *
+last_error(const TypeStats &stats)
+{
+	return may_see_errors(&stats.name.tenant, stats.name.queue) ? stats.error.headline : stats.error.error_class;
 }
 
 const char *
@@ -82,79 +51,68 @@ failures_in_words(uint64 failed, uint64 completed)
 					completed == 0 ? "none" : counted((int64) completed, "job"));
 }
 
-/* A problem with what the types say; the worst are named. */
-Problem
-describe_type(const QueueTypes *queue, const TroubledTypes &types, bool are_failing, TimestampTz now)
+void
+add_troubled(const TypeStats &stats, bool is_failing, TimestampTz now, LocalArray<Problem> *problems)
 {
-	Problem problem = {.since = DT_NOEND, .tenant = &queue->tenant, .queue = queue->name};
-	const char *which = "";
-	StringInfoData detail;
+	const core::Streak streak = stats.figures.trouble(setting_failing_after * USECS_PER_SEC, now);
+	const TypeName *name = copy_of(stats.name);
+	const Name type = {name->type, (int) strlen(name->type)};
+	const char *which = type.size > 0 ? psprintf(" of type %s", json_string(name->type)) : " without a type";
+	const bool has_error = stats.error_at >= streak.since;
+	const char *outcomes =
+		is_failing ? failures_in_words(streak.bad, streak.completed)
+				   : psprintf("jobs were postponed %s, and none succeeded", counted((int64) streak.bad, "time"));
 
-	std::ranges::sort(types, [](const TroubledType &a, const TroubledType &b) {
-		return a.streak.bad != b.streak.bad ? a.streak.bad > b.streak.bad : strcmp(a.type, b.type) < 0;
-	});
-	initStringInfo(&detail);
-	for (const TroubledType &type : types)
-	{
-		problem.since = Min(problem.since, type.streak.since);
-		problem.renewed_at = Max(problem.renewed_at, type.streak.since);
-		if (&type - types.items >= max_named)
-			continue;
-		if (types.count > 1)
-			appendStringInfo(&detail, " %s:", *type.type != '\0' ? json_string(type.type) : "Without a type");
-		appendStringInfo(&detail, " In %s, %s.%s", duration_in_words(now - type.streak.since),
-						 are_failing ? failures_in_words(type.streak.bad, type.streak.completed)
-									 : psprintf("jobs were postponed %s, and none succeeded",
-												counted((int64) type.streak.bad, "time")),
-						 error_remark(type.error));
-	}
-	if (types.count > 1)
-		which = psprintf(" of %s", counted(types.count, "type"));
-	else if (*types.items->type != '\0')
-		which = psprintf(" of type %s", json_string(types.items->type));
-	if (types.count == 1 && *types.items->type != '\0')
-		problem.subject = types.items->type;
-	problem.message = are_failing
-						  ? psprintf("Queue \"%s\" has failing jobs%s", queue->name, which)
-						  : psprintf("Queue \"%s\" has jobs%s that are only ever postponed", queue->name, which);
-	problem.detail = detail.data + 1;
-	return problem;
+	problems->append(
+		{.severity = is_failing || now - streak.since >= long_postponed ? Severity::warning : Severity::notice,
+		 .code = is_failing ? "failing_jobs" : "postponed_jobs",
+		 .message = is_failing ? psprintf("Queue \"%s\" has failing jobs%s", name->queue, which)
+							   : psprintf("Queue \"%s\" has jobs%s that are only ever postponed", name->queue, which),
+		 .detail = psprintf("In %s, %s.%s", duration_in_words(now - streak.since), outcomes,
+							has_error ? error_remark(last_error(stats)) : ""),
+		 .hint = is_failing ? hint_for_retrying(name->queue) : hint_for_postponed(name->queue),
+		 .since = streak.since,
+		 .tenant = &name->tenant,
+		 .queue = name->queue,
+		 .subject = name->type,
+		 .errors = has_error ? cause_bits(hash_of_cause(stats.error), type) : 0,
+		 .earlier_errors = cause_bits(stats.earlier_cause, type),
+		 .earlier_at = stats.earlier_cause_at});
 }
 
 void
-add_failing(const QueueTypes *queue, TimestampTz now, LocalArray<Problem> *problems)
+add_to_others(OtherTypes *others, const TypeStats &stats, TimestampTz now)
 {
-	const core::QueueFailures &all = queue->failures;
-	const bool mostly = all.is_failing(setting_failing_after * USECS_PER_SEC, now);
-	Problem problem = {.since = all.since, .tenant = &queue->tenant, .queue = queue->name};
+	const uint64 lead = others->failures.lead;
 
-	if (queue->failing.count > 0)
-		problem = describe_type(queue, queue->failing, true, now);
-	else if (mostly)
-	{
-		problem.message = psprintf("Queue \"%s\" has failing jobs", queue->name);
-		problem.detail = psprintf("In under two minutes, %s.%s", failures_in_words(all.failed, all.completed),
-								  error_remark(queue->error));
-	}
-	else
+	others->failures.add(stats.figures, now);
+	if (others->failures.lead == lead)
 		return;
-	problem.severity = Severity::warning;
-	problem.code = "failing_jobs";
-	problem.hint = hint_for_retrying(queue->name);
-	problems->append(problem);
+	if (others->name == nullptr)
+		others->name = copy_of(stats.name);
+	others->errors |= cause_bits(hash_of_cause(stats.error));
+	if (stats.error_at > others->error_at)
+	{
+		others->error_at = stats.error_at;
+		others->error = pstrdup(last_error(stats));
+	}
 }
 
 void
-add_postponed(const QueueTypes *queue, TimestampTz now, LocalArray<Problem> *problems)
+add_failing_queue(const OtherTypes &others, LocalArray<Problem> *problems)
 {
-	if (queue->postponed.count == 0)
-		return;
+	const core::QueueFailures &all = others.failures;
 
-	Problem *problem = problems->append(describe_type(queue, queue->postponed, false, now));
-
-	problem->severity = now - problem->since >= long_postponed ? Severity::warning : Severity::notice;
-	problem->code = "postponed_jobs";
-	problem->hint = hint_for_postponed(queue->name);
+	problems->append({.severity = Severity::warning,
+					  .code = "failing_jobs",
+					  .message = psprintf("Queue \"%s\" has failing jobs", others.name->queue),
+					  .detail = psprintf("In under two minutes, %s.%s", failures_in_words(all.failed, all.completed),
+										 error_remark(others.error)),
+					  .hint = hint_for_retrying(others.name->queue),
+					  .since = all.since,
+					  .tenant = &others.name->tenant,
+					  .queue = others.name->queue,
+					  .errors = others.errors});
 }
 
 const char *
@@ -170,7 +128,7 @@ void
 add_slow(const TypeStats &stats, LocalArray<Problem> *problems)
 {
 	const core::Pace &pace = stats.figures.pace;
-	const auto *name = (const TypeName *) memcpy(palloc(sizeof(TypeName)), &stats.name, sizeof(TypeName));
+	const TypeName *name = copy_of(stats.name);
 
 	problems->append(
 		{Severity::notice, "slow_jobs",
@@ -189,26 +147,31 @@ type_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queue
 	const TimestampTz now = GetCurrentTimestamp();
 	const Oid install_id = own_install_id();
 	const int first = problems->count;
-	LocalHash<QueueTypes> queues = {};
+	const int64 patience = setting_failing_after * USECS_PER_SEC;
+	LocalHash<OtherTypes> queues = {};
 	TypeStats stats;
 
 	queues.create("queen types of queues");
 	for (uint32 at = 0; type_table_next(install_id, queue_id, &at, &stats);)
 	{
-		if (tenant != nullptr && memcmp(tenant, &stats.name.tenant, UUID_LEN) != 0)
+		if ((tenant != nullptr && memcmp(tenant, &stats.name.tenant, UUID_LEN) != 0) ||
+			(!sees_all_queues && !may_use_queue(fcinfo, Right::admin, name_from_cstring(stats.name.queue))))
 			continue;
-		examine(queues.enter(stats.name.key.queue_id), stats, now);
+
+		const core::JobHealth health = stats.figures.health(patience, now);
+
+		if (health != core::JobHealth::ok)
+			add_troubled(stats, health == core::JobHealth::failing, now, problems);
+		if (health != core::JobHealth::failing)
+			add_to_others(queues.enter(stats.name.key.queue_id), stats, now);
 		/* the two rows that stand for many types change with their mix */
-		if (stats.figures.is_slow(setting_failing_after * USECS_PER_SEC, now) && stats.name.type[0] != '\0' &&
-			strcmp(stats.name.type, other_types) != 0 &&
-			(sees_all_queues || may_use_queue(fcinfo, Right::admin, name_from_cstring(stats.name.queue))))
+		if (stats.figures.is_slow(patience, now) && stats.name.type[0] != '\0' &&
+			strcmp(stats.name.type, other_types) != 0)
 			add_slow(stats, problems);
 	}
-	queues.each([&](const QueueTypes *queue) {
-		if (!sees_all_queues && !may_use_queue(fcinfo, Right::admin, name_from_cstring(queue->name)))
-			return;
-		add_failing(queue, now, problems);
-		add_postponed(queue, now, problems);
+	queues.each([&](const OtherTypes *others) {
+		if (others->failures.is_failing(patience, now))
+			add_failing_queue(*others, problems);
 	});
 	std::ranges::sort(problems->begin() + first, problems->end(), {}, &Problem::since);
 }

@@ -250,29 +250,22 @@ cron_runs_read(const TimerName &rule, Snapshot snapshot)
 }
 
 LocalArray<TimerName>
-cron_rules_with_open_runs(const pg_uuid_t *tenant, const char *queue, int most, Snapshot snapshot)
+cron_rules_with_open_runs(const pg_uuid_t *tenant, const char *queue)
 {
 	Relation table = open_table(Table::cron_runs, AccessShareLock);
 	Relation index = open_partial_index(table, {run_col_tenant + 1, run_col_queue + 1, run_col_timer_key + 1},
 										{.tests = {{run_col_is_open + 1, IS_NOT_NULL}}}, AccessShareLock);
 	LocalArray<TimerName> rules = {};
-	int paused = 0;
 	IndexScan scan;
 
-	index_scan_open_own(&scan, table, index, AccessShareLock, snapshot);
+	index_scan_open_own(&scan, table, index, AccessShareLock, nullptr);
 	index_scan_set_keys(&scan, {});
 	if (tenant != nullptr)
 		index_scan_add_key(&scan, tenant);
 	if (queue != nullptr)
 		index_scan_add_key(&scan, name_from_cstring(queue));
-	for (index_scan_start(&scan); rules.count - paused < most && index_scan_next(&scan);)
+	for (index_scan_start(&scan); index_scan_next(&scan);)
 	{
-		const bool is_paused =
-			strcmp(slot_cstring(scan.slot, run_col_outcome), run_outcome_name(RunOutcome::paused)) == 0;
-
-		if (is_paused && paused == most)
-			continue;
-
 		const TimerName rule = {DatumGetUUIDP(datumCopy(slot_datum(scan.slot, run_col_tenant), false, UUID_LEN)),
 								name_from_cstring(slot_cstring(scan.slot, run_col_queue)),
 								name_from_cstring(slot_cstring(scan.slot, run_col_timer_key))};
@@ -280,10 +273,7 @@ cron_rules_with_open_runs(const pg_uuid_t *tenant, const char *queue, int most, 
 
 		if (last == nullptr || memcmp(last->tenant, rule.tenant, UUID_LEN) != 0 ||
 			strcmp(last->queue.data, rule.queue.data) != 0 || strcmp(last->key.data, rule.key.data) != 0)
-		{
 			rules.append(rule);
-			paused += is_paused;
-		}
 	}
 	index_scan_close(&scan);
 	table_close(table, NoLock);

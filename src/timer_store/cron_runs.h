@@ -57,9 +57,8 @@ void cron_run_end(const pg_uuid_t *tenant, const char *queue, Datum headers, con
 /* A rule's runs, the newest first. */
 LocalArray<CronRun> cron_runs_read(const TimerName &rule, Snapshot snapshot);
 
-/* The first so many rules that have an open run, and as many paused ones, in a tenant and its queue unless those are null. */
-LocalArray<TimerName> cron_rules_with_open_runs(const pg_uuid_t *tenant, const char *queue, int most,
-												Snapshot snapshot);
+/* The rules that have an open run, in a tenant and its queue unless those are null. */
+LocalArray<TimerName> cron_rules_with_open_runs(const pg_uuid_t *tenant, const char *queue);
 
 } // namespace queen
 

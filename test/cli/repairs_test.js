@@ -34,7 +34,7 @@ test('problems are dismissed, unless the pages are read-only', async (t) => {
   assert.equal(await link(looker, 'Dismiss').count(), 0);
   await confirm(page, link(page.locator('.finding', { hasText: 'Hook is failing' }), 'Dismiss'));
   await confirm(page, link(page.locator('.finding', { hasText: 'dead letter' }), 'Dismiss'));
-  assert.match(await textOf(page, '#attention'), /All is well/);
+  assert.match(await textOf(page, '#attention'), /Only dismissed problems.*2 dismissed problems/);
 });
 
 test('a group is moved', async (t) => {

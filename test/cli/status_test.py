@@ -65,6 +65,24 @@ def exit_status(db):
 
 
 @test
+def dismissed(db):
+    """dismissed problems are counted, listed and restored, and take away the good verdict"""
+    with_problems(db)
+    contains(db.queen("dismiss", "lost", "no_consumer", "--dry-run", "--format", "table").stdout.decode(),
+             'Queue "lost" has no consumer', "1 job has waited")
+    db.queen("dismiss", "lost", "no_consumer")
+    db.queen("dismiss", "mail", "unseen_dead_letters")
+    equal(codes(db, status=0), ["paused"])
+    equal(codes(db, "--dismissed", status=0), ["no_consumer", "new_dead_letters"])
+    done = db.queen("status", "lost", "mail", "--format", "table")
+    equal(done.stdout, b"There are only dismissed problems.\n")
+    contains(done.stderr.decode(), "2 dismissed problems")
+    db.queen("dismiss", "lost", "no_consumer", "--restore")
+    equal(codes(db), ["no_consumer", "paused"])
+    contains(db.error("dismiss", "lost", "no_consumer", "--restore"), "no such dismissed problem")
+
+
+@test
 def cron_rule(db):
     """a rule's failure leads to its job, and is dismissed; a rule is paused and resumed, and has its runs"""
     db.sql("SELECT queen.declare_queue('mail', 'work'), queen.declare_cron('mail', 'digest', '@every 24h', '1')")

@@ -571,6 +571,19 @@ tests:
           - {labels: '{alertname="QueenMessagesDie"}', value: 1}
       - {expr: *firing, eval_time: 24m, exp_samples: []}
 
+  - name: the dismissal of one type leaves the alert of another
+    interval: 1m
+    input_series:
+      - *listed
+      - {series: 'queen_problem_open{queue="c", code="failing_jobs", severity="warning", subject="mail"}', values: '0x20'}
+      - {series: 'queen_problem_open{queue="c", code="failing_jobs", severity="warning", subject="sms"}', values: '1x20'}
+      - {series: 'queen_job_type_trouble_seconds{queue="c", type="mail", state="failing"}', values: '15+60x20'}
+      - {series: 'queen_job_type_trouble_seconds{queue="c", type="sms", state="failing"}', values: '15+60x20'}
+    promql_expr_test:
+      - expr: count by (type) (ALERTS{alertname="QueenJobsFail"})
+        eval_time: 10m
+        exp_samples: [{labels: '{type="sms"}', value: 1}]
+
   - name: what waits forever, or was lost, has an alert until it is dismissed; a short pause has none
     interval: 1m
     input_series:

@@ -101,20 +101,20 @@ sql(q{SELECT work('shop', 'Invoice', 20, E'no \x1b[2Jtax rate\n\tat Invoice.rb:1
 is(problems(), '', 'nor are failures that have just begun');
 advance_clock(15);
 is( problems('severity, message, detail, round(extract(epoch FROM now() - since))'),
-	'warning|Queue "shop" has failing jobs of type "Invoice"|In 15 seconds, 20 attempts failed, and none succeeded. The last error is "no \u001b[2Jtax rate".|15',
+	'warning|Queue "shop" has failing jobs of type "Invoice"|In 15 seconds, 20 attempts failed, and none succeeded. The last error is: no \u001b[2Jtax rate|15',
 	'one failing type of five is a problem, with its error and its start');
 is(sql(q{SELECT type FROM queen.stat_job_types(options => '{"troubled": true}')}), 'Invoice', 'the healthy types can be left out');
 sql(q{SELECT work('shop', 'B', 30, 'down'), add('shop', 'B', 1); SELECT queen.worker_report(NULL, json_build_array(json_build_object(
 	'id', message_id, 'lease', receipt, 'outcome', 'postpone', 'delay', 9000, 'error', 'not the cause'))) FROM queen.dequeue('shop')});
 advance_clock(15);
-like(problems('message, detail'), qr/^Queue "shop" has failing jobs of 2 types\|"B": .*"down". "Invoice": /, 'a queue has one problem for all its types');
+like(problems('message, detail'), qr/of type "Invoice".*tax rate\n.*of type "B".*: down$/, 'each type has its own problem');
 
 sql(q{CREATE ROLE watcher LOGIN IN ROLE pg_monitor; CREATE ROLE shop LOGIN; CREATE ROLE stranger LOGIN;
 	SELECT queen.grant_reader('shop', 'shop'), queen.grant_admin('stranger', 'times');
 	SET queen.tenant = '00000000-0000-0000-0000-000000000001'; SELECT work('shop', 'Foreign', 5, 'secret')});
 advance_clock(15);
 is(join(' ', map { sql('SELECT count(*) FROM queen.pg_stat_queen_job_types', $_) . '/' . problems('count(*)', $_) } qw(watcher shop stranger)),
-	'6/2 5/1 0/0', 'a role sees only the types and problems of its queues and tenant');
+	'6/3 5/2 0/0', 'a role sees only the types and problems of its queues and tenant');
 sql(q{SELECT work('shop', 'Invoice', 1), queen.cancel_jobs('shop', headers => '{"queen_type": "B"}');
 	SET queen.tenant = '00000000-0000-0000-0000-000000000001'; SELECT queen.purge_queue('shop')});
 advance_clock(31);
@@ -136,7 +136,7 @@ is(problems(), '', '... until their retries come to it');
 
 sql(q{SELECT work('wide', 'T' || n, 1, 'no database') FROM generate_series(1, 12) n});
 advance_clock(15);
-is(problems('message, detail'), 'Queue "wide" has failing jobs|In under two minutes, 12 attempts failed, and none succeeded. The last error is "no database".',
+is(problems('message, detail'), 'Queue "wide" has failing jobs|In under two minutes, 12 attempts failed, and none succeeded. The last error is: no database',
 	'a queue can fail although none of its types has failed often');
 
 sql(q{SELECT queen.reset_state_stats(), add('polls', 'Poll', 10); SELECT queen.postpone(message_id, receipt, '1 day') FROM queen.dequeue('polls', 10)});

@@ -139,7 +139,7 @@ sql(q{SELECT queen.grant_producer('app', 'own'), queen.grant_consumer('app', 'ow
 	CREATE TABLE own (id int PRIMARY KEY); INSERT INTO own VALUES (1), (2); SELECT queen.declare_capture('own', 'own'); RESET ROLE;
 	SELECT queen.subscribe('own', 'test'), queen.subscribe('own', 'other');
 	BEGIN; ALTER TABLE own ADD v int DEFAULT 1; SELECT queen.revoke_producer('app', 'own'); COMMIT});
-await_detail('own', qr/last error is .*not a producer/);
+await_detail('own', qr/last error is: .*not a producer/);
 is(problems('own'), 'capture_broken:critical capture_resend:critical', 'rows that cannot be sent are a problem');
 sql('ALTER TABLE t ADD another int DEFAULT 1');
 is(settle('t'), 'r:3', 'which holds up no other table');

@@ -104,6 +104,7 @@ void plan_limit(Plan &plan);
 
 /* problem_actions.cpp */
 void plan_dismiss(Plan &plan);
+void plan_restore(Plan &plan);
 
 /* sweeping_actions.cpp */
 void plan_seek(Plan &plan);

@@ -1,40 +1,113 @@
 /*
- * problem_actions.cpp: dismissing a problem.
+ * problem_actions.cpp: dismissing a problem, and undoing that.
  */
 #include <fmt/format.h>
 
 #include "actions/plan.h"
 #include "output/units.h"
+#include "queries/statistics.h"
 
 namespace queen::cli
 {
 
+namespace
+{
+
+constexpr int most_problems_shown = 20;
+
+/* The parameter "problem" is the column _id of queries::problems. A detail may quote an error, which its name tells the mask. */
+Result
+chosen_problems(const Plan &plan, const char *which)
+{
+	Statement query("SELECT message, detail AS _why, as_seen FROM queen.stat_problems(");
+
+	query.value(plan.queue)
+		.sql(", 2147483647, ")
+		.sql(queries::own_tenant)
+		.named("options", which)
+		.sql(") WHERE as_seen IS NOT NULL AND replace(code, 'new_dead', 'unseen_dead') = replace(")
+		.value(plan.required("code"))
+		.sql(", 'new_dead', 'unseen_dead')");
+	if (const OptionalText group = plan.optional("group"))
+		query.sql(" AND consumer_group = ").value(*group);
+	if (const OptionalText subject = plan.optional("subject"))
+		query.sql(" AND subject = ").value(*subject);
+	if (const OptionalText id = plan.optional("problem"))
+		query.sql(" AND split_part(as_seen, '-', 1) = ").value(*id);
+	return plan.connection.run(query);
+}
+
+/* Shows the problems, and keeps the action to the causes that they have now. */
+void
+show_problems(Plan &plan, bool restores)
+{
+	const Result problems = chosen_problems(plan, restores ? queries::dismissed_problems : queries::open_problems);
+	std::string as_seen;
+
+	for (int i = 0; i < problems.size(); i++)
+	{
+		as_seen += (i > 0 ? " " : "") + problems[i]["as_seen"].text();
+		if (i >= most_problems_shown)
+			continue;
+		plan.facts.push_back({"Problem", problems[i]["message"].text()});
+		plan.facts.push_back({"Cause", problems[i]["_why"].text()});
+	}
+	if (problems.size() > most_problems_shown)
+		plan.facts.push_back({"And", counted(problems.size() - most_problems_shown, "more problem")});
+	if (problems.empty())
+		plan.obstacle = fmt::format("The queue has no such {}problem {}.", restores ? "dismissed " : "",
+									in_quotes(plan.required("code")));
+	else
+		plan.parameters["as_seen"] = as_seen;
+}
+
+void
+plan_for_problems(Plan &plan, bool restores)
+{
+	if (plan.is_preview)
+		show_problems(plan, restores);
+	if (!plan.obstacle.empty())
+		return;
+	plan.statement = plan.call("dismiss_problem")
+						 .sql(", ")
+						 .value(plan.required("code"))
+						 .named("consumer_group", plan.optional("group"))
+						 .named("subject", plan.optional("subject"))
+						 .sql(", options => jsonb_build_object(")
+						 .sql(restores ? Sql("'restore', true, ") : Sql(""))
+						 .sql("'as_seen', ")
+						 .value(plan.required("as_seen"))
+						 .sql("::text))");
+	plan.judge = [restores, shown = std::ranges::count(plan.required("as_seen"), ' ') + 1](const Result &result) {
+		const std::int64_t count = result.value().integer();
+
+		if (count == 0)
+			return unchanged("Meanwhile the problem has ended, or has got a new cause.");
+		return changed(count, fmt::format("{} {}.{}", restores ? "Restored" : "Dismissed", counted(count, "problem"),
+										  count < shown ? " The rest have ended, or have got a new cause." : ""));
+	};
+}
+
+} // namespace
+
 void
 plan_dismiss(Plan &plan)
 {
-	const std::string code = plan.required("code");
-	const OptionalText group = plan.optional("group");
-	const OptionalText subject = plan.optional("subject");
-
 	plan.title = "Dismiss a problem of queue " + in_quotes(plan.queue);
 	plan.verb = "Dismiss";
-	plan.effect = "It is hidden from everybody, and its alert ends. It comes back when it has a new cause.";
-	plan.facts = {{"Problem", code}};
-	for (const auto &[label, value] : {std::pair("Group", group), {"About", subject}})
-		if (value)
-			plan.facts.push_back({label, *value});
-	plan.statement = plan.call("dismiss_problem")
-						 .sql(", ")
-						 .value(code)
-						 .named("consumer_group", group)
-						 .named("subject", subject)
-						 .sql(")");
-	plan.judge = [code](const Result &result) {
-		const std::int64_t count = result.value().integer();
+	plan.effect =
+		"Its alert ends, and it is listed as dismissed until you restore it. It comes back by itself when it has "
+		"a new cause, such as another error or dead letter.";
+	plan_for_problems(plan, false);
+}
 
-		return count > 0 ? changed(count, fmt::format("Dismissed {}.", counted(count, "problem")))
-						 : unchanged(fmt::format("The queue has no such problem {}.", in_quotes(code)));
-	};
+void
+plan_restore(Plan &plan)
+{
+	plan.title = "Restore a problem of queue " + in_quotes(plan.queue);
+	plan.verb = "Restore";
+	plan.effect = "It needs attention again, and raises its alert.";
+	plan_for_problems(plan, true);
 }
 
 } // namespace queen::cli

@@ -18,6 +18,7 @@ run_check(const Arguments &arguments)
 	const RowFormat format = row_format(arguments);
 	const std::string fail_on = fail_on_choice(arguments);
 	const Result findings = queries::readiness(*arguments.connect());
+	const std::vector<Row> worst = findings.empty() ? std::vector<Row>() : std::vector{findings[0]};
 
 	try
 	{
@@ -25,7 +26,7 @@ run_check(const Arguments &arguments)
 			print_rows(format, findings);
 		else
 		{
-			const bool is_ready = exit_status_for(findings, "warning") == ExitStatus::ok;
+			const bool is_ready = exit_status_for(worst, "warning") == ExitStatus::ok;
 			std::string text = is_ready ? coloured("Nothing stands in the way of queen.", Colour::green) + "\n" : "";
 
 			for (const Row &finding : findings)
@@ -37,7 +38,7 @@ run_check(const Arguments &arguments)
 	{
 		/* the exit status must still tell */
 	}
-	return exit_status_for(findings, fail_on);
+	return exit_status_for(worst, fail_on);
 }
 
 const CommandEntry check_entry({

@@ -16,7 +16,7 @@ dismiss(const Arguments &arguments)
 
 	steering.take({"group", "subject"});
 	steering.parameters["code"] = arguments.operands[1];
-	return steering.perform("dismiss");
+	return steering.perform(arguments.has("restore") ? "restore" : "dismiss");
 }
 
 const CommandEntry dismiss_entry({
@@ -30,6 +30,7 @@ const CommandEntry dismiss_entry({
 	"shows the codes.",
 	{{"group", 'g', "GROUP", "only that of this consumer group"},
 	 {"subject", 0, "NAME", "only that of this job type or cron rule"},
+	 {"restore", 0, nullptr, "undo the dismissal; queen status --dismissed lists such problems"},
 	 dry_run_option,
 	 format_option},
 	{{"Keep dead letters as they are", "queen dismiss mail unseen_dead_letters"}},

@@ -11,7 +11,6 @@
 #include "output/units.h"
 #include "queries/cluster_state.h"
 #include "output/values.h"
-#include "queries/job_types.h"
 #include "queries/statistics.h"
 
 namespace queen::cli
@@ -22,31 +21,26 @@ namespace
 
 constexpr std::int64_t problems_on_terminal = 20;
 
-/* As many as the server names in a problem. */
-constexpr size_t most_type_commands = 3;
-
 Statement
-problems_of(Connection &connection, const std::set<std::string> &queues)
+problems_of(const std::set<std::string> &queues)
 {
 	Statement statement(
 		"SELECT severity, code, tenant, queue, consumer_group, since, message, detail, hint, tenant <> ");
-	/* a proxy lacks stat_problems */
-	const bool has_subjects = !connection.spans_cluster();
-	const Sql function = has_subjects ? Sql("queen.stat_problems") : Sql("queen.list_problems");
 
 	statement.sql(queries::own_tenant)
-		.sql(has_subjects ? Sql(" AS _is_foreign, subject AS _subject, message_id AS _message_id FROM ")
-						  : Sql(" AS _is_foreign, NULL AS _subject, NULL AS _message_id FROM "));
+		.sql(" AS _is_foreign, subject AS _subject, message_id AS _message_id, dismissed AS _dismissed FROM ");
 	if (queues.empty())
-		return statement.sql(function).sql("(max_rows => 2147483647)");
+		return statement.sql("queen.stat_problems(max_rows => 2147483647")
+			.named("options", queries::all_problems)
+			.sql(")");
 	/* each call also returns the problems of the database */
 	return statement.sql("unnest(")
 		.array(std::vector(queues.begin(), queues.end()))
-		.sql("::text[]) WITH ORDINALITY q (name, n), ")
-		.sql(function)
-		.sql("(q.name, 2147483647) WITH ORDINALITY p "
+		.sql("::text[]) WITH ORDINALITY q (name, n), queen.stat_problems(q.name, 2147483647")
+		.named("options", queries::all_problems)
+		.sql(") WITH ORDINALITY p "
 			 "WHERE p.queue IS NOT NULL OR q.n = 1 "
-			 "ORDER BY array_position('{critical,warning}', severity), q.n, p.ordinality");
+			 "ORDER BY dismissed, array_position('{critical,warning}', severity), q.n, p.ordinality");
 }
 
 Result
@@ -118,34 +112,21 @@ command_for(const Row &problem)
 
 /* The commands that list the jobs of a problem failing_jobs or postponed_jobs. */
 std::vector<std::string>
-commands_for_jobs(Connection &connection, const std::string &queue, bool are_failing)
+commands_for_jobs(const Row &problem, bool are_failing)
 {
-	std::vector<std::string> commands;
+	const std::string queue = problem["queue"].text();
+	const std::string type = problem["_subject"].text();
 	const std::string filter = are_failing ? "--failed" : "--state=scheduled";
+	std::vector commands = {type.empty() || type == "other" ? shell_command("ls", {queue}, {filter})
+															: shell_command("ls", {queue}, {"--type", type, filter})};
 
-	try
-	{
-		for (const Row type :
-			 queries::job_types(connection, {.queue = queue, .order_by = "failed", .only_troubled = true}))
-			if ((type["state"].view() == "failing") == are_failing && !type["type"].is_null() &&
-				type["type"].view() != "other" && commands.size() < most_type_commands)
-				commands.push_back(shell_command("ls", {queue}, {"--type", type["type"].text(), filter}));
-	}
-	catch (const Error &error)
-	{
-		/* the queue is gone; the problem matters more */
-		if (error.status != ExitStatus::failed)
-			throw;
-	}
-	if (commands.empty())
-		commands.push_back(shell_command("ls", {queue}, {filter}));
 	if (are_failing)
 		commands.push_back(shell_command("retrying", {queue}));
 	return commands;
 }
 
 std::string
-paragraph(Connection &connection, const Row &problem)
+paragraph(const Row &problem)
 {
 	const bool are_failing = problem["code"].view() == "failing_jobs";
 	const bool is_of_jobs = are_failing || problem["code"].view() == "postponed_jobs";
@@ -156,8 +137,7 @@ paragraph(Connection &connection, const Row &problem)
 		return problem_paragraph(
 			problem, since + (problem["_is_foreign"].boolean() ? " (tenant " + problem["tenant"].text() + ")" : ""));
 	return problem_paragraph(problem, since,
-							 is_of_jobs ? commands_for_jobs(connection, problem["queue"].text(), are_failing)
-										: std::vector{command});
+							 is_of_jobs ? commands_for_jobs(problem, are_failing) : std::vector{command});
 }
 
 struct ClusterList
@@ -244,11 +224,19 @@ print_cluster(Connection &connection, std::int64_t limit)
 	}
 }
 
-/* Asks about a name that nobody would grant, nor its prefix. */
-bool
-sees_only_some_queues(Connection &connection)
+/* For a list without rows. */
+std::string
+verdict(Connection &connection, const Arguments &arguments, bool has_others)
 {
-	return !connection.run(Statement("SELECT queen.has_right('list_problems', '~?')")).value().boolean();
+	if (arguments.has("dismissed"))
+		return "No dismissed problem still holds.";
+	if (has_others)
+		return "There are only dismissed problems.";
+	if (connection.has_left_out_node)
+		return "The queues of a node were not examined.";
+	if (arguments.operands.empty() && queries::sees_only_some_queues(connection))
+		return "Nothing needs attention in the queues that this role may see.";
+	return coloured("Nothing needs attention.", Colour::green);
 }
 
 /* The update is then the only problem. It is critical, because a health check must not pass without a look at the queues. */
@@ -275,7 +263,7 @@ report_update(Connection &connection, const UpdateNeeded &update, RowFormat form
 	{
 		/* the exit status must still tell */
 	}
-	return exit_status_for(problem, fail_on);
+	return exit_status_for({problem[0]}, fail_on);
 }
 
 ExitStatus
@@ -285,11 +273,14 @@ run_status(const Arguments &arguments)
 	const std::string fail_on = fail_on_choice(arguments);
 	const std::int64_t limit = arguments.integer(
 		"limit", output_is_terminal() && !arguments.has("all") ? problems_on_terminal : INT64_MAX, 1, INT64_MAX);
-	std::vector<Row> shown;
+	const bool wants_dismissed = arguments.has("dismissed");
+	std::vector<Row> open;
+	std::vector<Row> dismissed;
 	Result problems;
 
 	arguments.at_most_one_of({"limit", "all"});
 	arguments.at_most_one_of({"nodes", "moves", "outbox", "local"});
+	arguments.at_most_one_of({"nodes", "moves", "outbox", "dismissed"});
 
 	const auto list =
 		std::ranges::find_if(cluster_lists(), [&](const ClusterList &one) { return arguments.has(one.option); });
@@ -315,8 +306,7 @@ run_status(const Arguments &arguments)
 		throw Error(std::string("option --") + list->option + " needs a proxy of a cluster, and this database is none");
 	try
 	{
-		problems = find_problems(*connection,
-								 problems_of(*connection, {arguments.operands.begin(), arguments.operands.end()}));
+		problems = find_problems(*connection, problems_of({arguments.operands.begin(), arguments.operands.end()}));
 	}
 	catch (Error &error)
 	{
@@ -325,8 +315,11 @@ run_status(const Arguments &arguments)
 				"It needs the reader right (queen.grant_reader), the admin right (queen.grant_admin), or membership in pg_monitor.";
 		throw;
 	}
-	for (int i = 0; i < problems.size() && i < limit; i++)
-		shown.push_back(problems[i]);
+	for (const Row &problem : problems)
+		(problem["_dismissed"].boolean() ? dismissed : open).push_back(problem);
+
+	const std::vector<Row> &wanted = wants_dismissed ? dismissed : open;
+	const std::vector<Row> shown(wanted.begin(), wanted.begin() + std::min<std::int64_t>(std::ssize(wanted), limit));
 
 	try
 	{
@@ -337,21 +330,20 @@ run_status(const Arguments &arguments)
 		else if (format != RowFormat::table)
 			RowPrinter(format).print(problems, shown);
 		else if (shown.empty())
-			write_output((arguments.operands.empty() && sees_only_some_queues(*connection)
-							  ? "Nothing needs attention in the queues that this role may see."
-							  : coloured("Nothing needs attention.", Colour::green)) +
-						 "\n");
+			write_output(verdict(*connection, arguments, !dismissed.empty()) + "\n");
 		else
 			for (const Row &problem : shown)
-				write_output((problem == shown.front() ? "" : "\n") + paragraph(*connection, problem));
-		if (!wants_list && problems.size() > limit)
-			note("and " + counted(problems.size() - limit, "more problem") + "; --all shows them");
+				write_output((problem == shown.front() ? "" : "\n") + paragraph(problem));
+		if (!wants_list && std::ssize(wanted) > limit)
+			note("and " + counted(std::ssize(wanted) - limit, "more problem") + "; --all shows them");
+		if (!wants_list && !wants_dismissed && !dismissed.empty())
+			note(counted(std::ssize(dismissed), "dismissed problem") + "; --dismissed shows them");
 	}
 	catch (const OutputClosed &)
 	{
 		/* the exit status must still tell */
 	}
-	return exit_status_for(problems, fail_on);
+	return exit_status_for(open, fail_on);
 }
 
 const CommandEntry status_entry({
@@ -371,6 +363,7 @@ const CommandEntry status_entry({
 	.options = {fail_on_option,
 				{"limit", 'n', "N", "at most so many problems; by default 20 on a terminal, and all elsewhere"},
 				{"all", 'a', nullptr, "all problems, on a terminal too"},
+				{"dismissed", 0, nullptr, "print the dismissed problems that still hold, in place of the others"},
 				{"nodes", 0, nullptr, "on a proxy: print its nodes in place of the problems"},
 				{"moves", 0, nullptr, "likewise, the moves of buckets"},
 				{"outbox", 0, nullptr, "likewise, what waits in its outbox"},

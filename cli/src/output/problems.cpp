@@ -30,7 +30,7 @@ fail_on_choice(const Arguments &arguments)
 }
 
 ExitStatus
-exit_status_for(const Result &problems, const std::string &fail_on)
+exit_status_for(const std::vector<Row> &problems, const std::string &fail_on)
 {
 	const bool fails =
 		!problems.empty() && fail_on != "never" && rank_of(problems[0]["severity"].view()) <= rank_of(fail_on);

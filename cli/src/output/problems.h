@@ -16,7 +16,7 @@ inline constexpr Option fail_on_option = {
 std::string fail_on_choice(const Arguments &arguments);
 
 /* The worst problem comes first. */
-ExitStatus exit_status_for(const Result &problems, const std::string &fail_on);
+ExitStatus exit_status_for(const std::vector<Row> &problems, const std::string &fail_on);
 
 /* For a terminal. remark follows the message, and must be safe. commands are the next steps. */
 std::string problem_paragraph(const Row &problem, const std::string &remark = {},

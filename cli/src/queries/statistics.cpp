@@ -7,27 +7,21 @@ namespace queen::cli::queries
 {
 
 Result
-problems(Connection &connection, const OptionalText &queue, std::int64_t max_rows)
+problems(Connection &connection, const OptionalText &queue, std::int64_t max_rows, const char *which)
 {
-	return connection.run(
-		Statement(connection.spans_cluster()
-					  ? Sql("SELECT *, NULL AS subject, NULL AS message_id FROM queen.list_problems(tenant => ")
-					  : Sql("SELECT * FROM queen.stat_problems(tenant => "))
-			.sql(own_tenant)
-			.named("queue", queue)
-			.named("max_rows", max_rows)
-			.sql(")"));
-}
-
-Result
-dismissed_problems(Connection &connection, const OptionalText &queue)
-{
-	if (connection.spans_cluster())
-		return Result();
-	return connection.run(Statement("SELECT * FROM queen.stat_problems(tenant => ")
+	return connection.run(Statement("SELECT *, split_part(as_seen, '-', 1) AS _id FROM queen.stat_problems(tenant => ")
 							  .sql(own_tenant)
 							  .named("queue", queue)
-							  .sql(R"(, max_rows => 10000, options => '{"with_dismissed": true}') WHERE dismissed)"));
+							  .named("max_rows", max_rows)
+							  .named("options", which)
+							  .sql(")"));
+}
+
+/* Asks about a name that nobody would grant, nor its prefix. */
+bool
+sees_only_some_queues(Connection &connection)
+{
+	return !connection.run("SELECT queen.has_right('list_problems', '~?')").value().boolean();
 }
 
 Result

@@ -15,12 +15,19 @@ namespace queen::cli::queries
 /* The session's tenant as an expression. Without it, members of pg_monitor get all tenants. */
 inline constexpr Sql own_tenant = "coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid";
 
+/* The options of queen.stat_problems. */
+inline constexpr const char *open_problems = "{}";
+inline constexpr const char *all_problems = R"({"with_dismissed": true})";
+inline constexpr const char *dismissed_problems = R"({"only_dismissed": true})";
+
 /*
- * queen.stat_problems, or on a proxy queen.list_problems with a null subject and message_id. Those of the database have a null
+ * queen.stat_problems, with the column _id, which a problem keeps while its causes change. Those of the database have a null
  * queue, and are included even if a queue is given.
  */
-Result problems(Connection &connection, const OptionalText &queue, std::int64_t max_rows);
-Result dismissed_problems(Connection &connection, const OptionalText &queue);
+Result problems(Connection &connection, const OptionalText &queue, std::int64_t max_rows, const char *which);
+
+/* Would this role miss the problems of some queues, and those of the installation? */
+bool sees_only_some_queues(Connection &connection);
 
 /* queen.list_cron_runs */
 Result cron_runs(Connection &connection, const std::string &queue, const std::string &key);

@@ -17,7 +17,7 @@ namespace
 {
 
 constexpr int few_findings = 4;
-constexpr int few_troubled_types = 5;
+constexpr int few_troubled_types = 5; /* besides those */
 constexpr int most_findings = 500;
 
 /* Where a problem of a queue is looked into; others lead to the queue's page. */
@@ -65,17 +65,21 @@ constexpr Remedy remedies[] = {
 	{"failing_timers", "Schedules", "/schedules", "", "Look at their last errors."},
 };
 
-constexpr std::string_view codes_quoting_errors[] = {"failing_jobs", "postponed_jobs", "jobs_keep_failing",
-													 "blocked_partitions", "cron_run_failed"};
+constexpr std::string_view codes_quoting_errors[] = {"failing_jobs",	   "postponed_jobs",  "jobs_keep_failing",
+													 "blocked_partitions", "cron_run_failed", "capture_resend"};
 
 constexpr std::string_view cluster_codes[] = {"node_away",	"node_refused",	  "map_incomplete",
 											  "move_stuck", "outbox_failing", "outbox_slow"};
 
+/* The link that dismisses or restores just this problem. */
 Data
-dismissal_of(Request &request, const std::string &queue, const std::string &code, const OptionalText &group = {},
-			 const OptionalText &subject = {})
+link_for(Request &request, const char *action, Row problem)
 {
-	return request.action("dismiss", {{"queue", queue}, {"code", code}, {"group", group}, {"subject", subject}});
+	if (problem["_id"].is_null())
+		return {};
+	return request.action(
+		action,
+		{{"queue", problem["queue"].text()}, {"code", problem["code"].text()}, {"problem", problem["_id"].text()}});
 }
 
 void
@@ -108,75 +112,119 @@ add_remedy(Data &finding, Request &request, Row problem)
 		finding["remedy"]["url"] = Url("/type", {{"queue", queue}, {"name", subject}, {"period", "1d"}});
 	if (subject && remedy.code == "cron_paused")
 		finding["resume"] = request.action("resume-cron", {{"queue", queue}, {"timer", subject}});
-	finding["dismiss"] =
-		dismissal_of(request, queue, problem["code"].text(), problem["consumer_group"].optional(), subject);
 }
 
-/* Returns the queue and code of a problem for each type that was added. */
-std::multiset<Url::Parameter>
-add_troubled_types(Data &part, Request &request, const OptionalText &queue)
+Data
+finding_of(Request &request, Row problem)
 {
-	Connection &db = request.db();
-	const Result types =
-		queries::job_types(db, {.queue = queue, .only_troubled = true, .max_rows = few_troubled_types});
-	std::multiset<Url::Parameter> told;
-	std::set<Url::Parameter> dismissed;
+	const std::string_view severity = problem["severity"].view();
+	const std::string_view code = problem["code"].view();
+	const bool quotes_errors = std::ranges::count(codes_quoting_errors, code) > 0;
+	Data finding = {{"severity", severity},
+					{"tone", severity == "notice" ? "info" : severity},
+					{"what", problem["message"]},
+					{"why", request.mask.is_on() && quotes_errors ? Data() : problem["detail"]},
+					{"advice", problem["hint"]}};
 
-	for (const Row problem : types.empty() ? Result() : queries::dismissed_problems(db, queue))
-		dismissed.emplace(problem["queue"].text(), problem["code"].text());
+	if (std::ranges::count(cluster_codes, code) > 0)
+		finding["remedy"] =
+			request.url.path == "/cluster" ? Data() : Data{{"label", "Cluster"}, {"url", Url("/cluster")}};
+	else if (code == "handlers_off" || code == "handler_waiting")
+		finding["remedy"] = {{"label", "Handlers"}, {"url", "/workers#handlers"}};
+	else if (!problem["queue"].is_null())
+		add_remedy(finding, request, problem);
+	return finding;
+}
+
+bool
+is_of_type(Row problem)
+{
+	return !problem["subject"].is_null() &&
+		   (problem["code"].view() == "failing_jobs" || problem["code"].view() == "postponed_jobs");
+}
+
+/* The figures of a type say more than its problem, unless it has just recovered. */
+Data
+finding_of_type(Request &request, Row problem, const Result &types)
+{
 	for (const Row type : types)
-		if (const Url::Parameter problem = {type["queue"].text(), type["state"].text() + "_jobs"};
-			!dismissed.contains(problem))
-		{
-			part[type["state"].text() + "_types"].add(type_figures(type))["dismiss"] =
-				dismissal_of(request, problem.first, problem.second);
-			told.insert(problem);
-		}
-	if (const std::int64_t more = types.empty() ? 0 : types[0]["_total"].integer() - types.size(); more > 0)
-		part["more_types"] = {{"count", counted(more, "more type is", "more types are")},
-							  {"url", Url("/types", {{"queue", queue}})}};
-	return told;
+		if (type["queue"].view() == problem["queue"].view() && type["type"].view() == problem["subject"].view())
+			return {{"of_type", type_figures(type)}};
+	return finding_of(request, problem);
+}
+
+/* Returns how many of the rows it has shown. */
+std::int64_t
+add_open(Data &part, Request &request, const OptionalText &queue, const Result &problems, int most_others)
+{
+	std::optional<Result> types;
+	std::set<std::string> told_types; /* each node of a cluster has its own problem of a type */
+	std::int64_t shown = 0;
+
+	for (const Row problem : problems)
+	{
+		if (problem["dismissed"].boolean() || (!is_of_type(problem) && most_others-- == 0))
+			break;
+		shown++;
+		if (is_of_type(problem) && !told_types.insert(problem["_id"].text()).second)
+			continue;
+		if (is_of_type(problem) && !types)
+			types =
+				queries::job_types(request.db(), {.queue = queue, .only_troubled = true, .max_rows = most_findings});
+		part["findings"].add(is_of_type(problem) ? finding_of_type(request, problem, *types)
+												 : finding_of(request, problem))["dismiss"] =
+			link_for(request, "dismiss", problem);
+	}
+	return shown;
+}
+
+/* Returns their number. */
+std::int64_t
+add_dismissed(Data &part, Request &request, const OptionalText &queue)
+{
+	const bool is_listed = request.text("dismissed") == "all";
+	const Result problems =
+		queries::problems(request.db(), queue, is_listed ? most_findings : 1, queries::dismissed_problems);
+
+	if (problems.empty())
+		return 0;
+
+	const std::int64_t total = problems[0]["total"].integer();
+	Data &list = part["dismissed"] = {{"count", counted(total, "dismissed problem")},
+									  {"is_listed", is_listed},
+									  {"toggle", request.url.with("dismissed", is_listed ? OptionalText() : "all")}};
+
+	for (const Row problem : is_listed ? problems : Result())
+		list["rows"].add(finding_of(request, problem))["restore"] = link_for(request, "restore", problem);
+	if (is_listed && total > problems.size())
+		list["left_out"] = human_count(total - problems.size());
+	return total;
 }
 
 } // namespace
 
-std::int64_t
+bool
 add_findings(Data &part, Request &request, const OptionalText &queue)
 {
 	const bool wants_all = request.text("problems") == "all";
-	const std::multiset<Url::Parameter> told = add_troubled_types(part, request, queue);
-	const Result problems = queries::problems(request.db(), queue, wants_all ? most_findings : few_findings);
-	const std::int64_t more = problems.empty() ? 0 : problems[0]["total"].integer() - problems.size();
-	std::int64_t total = std::ssize(told) + more;
+	/* one statement tells that there is nothing, whatever is dismissed or restored meanwhile */
+	const Result problems = queries::problems(
+		request.db(), queue, wants_all ? most_findings : few_findings + few_troubled_types, queries::all_problems);
 
-	for (const Row problem : problems)
-	{
-		if (told.contains({problem["queue"].text(), problem["code"].text()}))
-			continue;
-		total++;
+	if (problems.empty())
+		return false;
 
-		const std::string_view severity = problem["severity"].view();
-		const bool quotes_errors = std::ranges::count(codes_quoting_errors, problem["code"].view()) > 0;
-		Data &finding =
-			part["findings"].add({{"severity", severity},
-								  {"tone", severity == "notice" ? "info" : severity},
-								  {"what", problem["message"]},
-								  {"why", request.mask.is_on() && quotes_errors ? Data() : problem["detail"]},
-								  {"advice", problem["hint"]}});
+	const std::int64_t shown = add_open(part, request, queue, problems, wants_all ? most_findings : few_findings);
+	const std::int64_t total = problems[0]["total"].integer();
+	const bool has_no_dismissed = total == problems.size() && !problems[problems.size() - 1]["dismissed"].boolean();
+	const std::int64_t open = std::max(shown, total - (has_no_dismissed ? 0 : add_dismissed(part, request, queue)));
 
-		if (std::ranges::count(cluster_codes, problem["code"].view()) > 0)
-			finding["remedy"] =
-				request.url.path == "/cluster" ? Data() : Data{{"label", "Cluster"}, {"url", Url("/cluster")}};
-		else if (problem["code"].view() == "handlers_off" || problem["code"].view() == "handler_waiting")
-			finding["remedy"] = {{"label", "Handlers"}, {"url", "/workers#handlers"}};
-		else if (!problem["queue"].is_null())
-			add_remedy(finding, request, problem);
-	}
-	part["total"] = total > 0 ? human_count(total) : "";
-	if (more > 0)
-		part["more"] = {{"count", human_count(more)},
+	part["total"] = human_count(open);
+	part["has_open"] = open > 0;
+	if (open > shown)
+		part["more"] = {{"count", human_count(open - shown)},
 						{"all_url", wants_all ? Data() : Data(request.url.with("problems", "all"))}};
-	return total;
+	return true;
 }
 
 } // namespace queen::cli::ui

@@ -9,8 +9,11 @@
 namespace queen::cli::ui
 {
 
-/* For partials/findings.html: the worst problems and job types, or with problems=all in the address all problems. Returns their number. */
-std::int64_t add_findings(Data &part, Request &request, const OptionalText &queue);
+/*
+ * For partials/findings.html: the worst problems, or with problems=all in the address all of them; and the number of the dismissed
+ * ones, or with dismissed=all their list. Returns false if there is neither kind.
+ */
+bool add_findings(Data &part, Request &request, const OptionalText &queue);
 
 } // namespace queen::cli::ui
 

@@ -167,11 +167,18 @@ count_type(NotedType *type, TimestampTz now)
 	if (with_error != nullptr &&
 		(with_error->sample.outcome != JobOutcome::postponed || stats->figures.failures.lead == 0))
 	{
-		stats->error_at = now;
+		const uint32 cause = hash_of_cause(stats->error);
+
 		if (with_error->sample.outcome == JobOutcome::rolled_back)
 			set_error(&stats->error, rollback_error);
 		else
 			stats->error = type->error;
+		if (hash_of_cause(stats->error) != cause)
+		{
+			stats->earlier_cause = cause;
+			stats->earlier_cause_at = stats->error_at;
+		}
+		stats->error_at = now;
 	}
 	type_table_unlock(stats);
 }

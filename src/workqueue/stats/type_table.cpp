@@ -271,6 +271,8 @@ load_types(FILE *file)
 			Slot *slot = assign(stats.name, stats.since);
 
 			slot->stats = stats;
+			/* The queues' counts of the minute under way are lost, and the history of their types must agree. */
+			slot->stats.figures.unrecorded = {};
 			slot->used_at = Max(stats.figures.last_completed_at, stats.error_at);
 		}
 	return got == 0;

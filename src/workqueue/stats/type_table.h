@@ -47,6 +47,12 @@ struct TypeError
 	char error_class[core::max_error_class_size + 1];
 };
 
+inline uint32
+hash_of_cause(const TypeError &error)
+{
+	return hash_bytes((const unsigned char *) error.cause, (int) strlen(error.cause));
+}
+
 struct TypeStats
 {
 	TypeName name;
@@ -54,6 +60,8 @@ struct TypeStats
 	core::JobFigures figures;
 	TimestampTz error_at;
 	TypeError error;
+	uint32 earlier_cause; /* the hash of the last one that differs from error.cause */
+	TimestampTz earlier_cause_at;
 };
 
 /* Called once by _PG_init. */

@@ -49,7 +49,7 @@ totals_of(Row sum, const std::vector<Row> &internal)
 			{"workers", workers_of(sum["consumers"])},
 			{"paused", sum["paused"].integer() > 0 ? count_of(sum["paused"]) : Data()},
 			{"ready", count_of(sum["ready"])},
-			{"oldest", age_of(sum["oldest_ready_age"])},
+			{"oldest", sum["ready"].integer() > 0 ? age_of(sum["oldest_ready_age"]) : Data()},
 			{"running", count_of(sum["running"])},
 			{"scheduled", count_of(sum["scheduled"])},
 			{"retrying", count_of(sum["retrying"])},
@@ -61,23 +61,40 @@ totals_of(Row sum, const std::vector<Row> &internal)
 			{"collected", time_of(sum["collected_at"])}};
 }
 
+/* Why an empty list of problems does not prove that all is well, or null. The server lists what it could not examine itself. */
+const char *
+what_is_unknown(Request &request, bool is_complete, bool is_before_change)
+{
+	if (request.db().has_left_out_node)
+		return "A node of the cluster was left out.";
+	if (!is_complete)
+		return "A part of this page could not be read.";
+	if (is_before_change)
+		return "The queues have not been counted since your change.";
+	if (queries::sees_only_some_queues(request.db()))
+		return "This role sees only some queues, and not the problems of the server.";
+	return nullptr;
+}
+
 void
 add_statistics(Data &data, Request &request, const Result &busiest)
 {
 	Connection &db = request.db();
 	std::vector<Row> internal;
+	bool is_before_change = false;
+	bool is_complete = true;
 
 	for (const Row queue : busiest)
 		if (is_internal(queue))
 			internal.push_back(queue);
-	request.part(data["totals"], [&](Data &part) {
+	is_complete &= request.part(data["totals"], [&](Data &part) {
 		const Result sum = queries::queue_totals(db);
 
 		if (sum[0]["queues"].is_null())
 			return;
 		part["sum"] = totals_of(sum[0], internal);
 		part["sum"]["waiting"] = waiting_counter({}, queries::count_waiting(db, {}));
-		data["is_outdated"] = is_outdated(request, sum[0]["collected_at"]);
+		data["is_outdated"] = is_before_change = is_outdated(request, sum[0]["collected_at"]);
 		if (sum[0]["unattended"].integer() == 0)
 			return;
 		data["unattended"]["count"] = count_of(sum[0]["unattended"]);
@@ -85,9 +102,7 @@ add_statistics(Data &data, Request &request, const Result &busiest)
 			 queries::queue_stats(db, {.order_by = "age", .unattended = true, .max_rows = unattended_queues}))
 			data["unattended"]["rows"].add(queue_figures(queue));
 	});
-	request.part(data["attention"],
-				 [&](Data &part) { part["is_well"] = add_findings(part, request, std::nullopt) == 0; });
-	request.part(data["throughput"], [&](Data &part) {
+	is_complete &= request.part(data["throughput"], [&](Data &part) {
 		const Period &period = chosen_period(request);
 		std::vector<Result> left_out = {discarded_jobs(db, {})};
 
@@ -96,6 +111,15 @@ add_statistics(Data &data, Request &request, const Result &busiest)
 		part["is_shown"] = true;
 		add_periods(part, request, period);
 		add_charts(part, history_of(db, period, {}), period, left_out);
+	});
+	/* last, so that no slow part ages the verdict */
+	request.part(data["attention"], [&](Data &part) {
+		if (add_findings(part, request, std::nullopt))
+			return;
+		if (const char *unknown = what_is_unknown(request, is_complete, is_before_change))
+			part["unknown"] = unknown;
+		else
+			part["is_well"] = true;
 	});
 }
 
