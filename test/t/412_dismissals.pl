@@ -96,7 +96,7 @@ fail_again('no such host');
 is(problems('hooks'), 'jobs_keep_failing', 'but not with another');
 advance_clock(2);
 is(problems('hooks'), 'jobs_keep_failing', 'its problem lasts while its retry is due');
-sql(q{SELECT queen.dequeue('hooks', 1, '1 day')});
+sql(q{SELECT queen.dequeue('hooks', 1, '6 h')});
 is(problems('hooks'), 'jobs_keep_failing', '... and while it runs');
 fail_jobs('hooks', 'Other', 'disk full');
 is(problems('hooks') . dismiss('hooks', 'failing_jobs'), 'failing_jobs Other1', 'a failing type comes first');
