@@ -106,10 +106,12 @@ function addCopyButton(source) {
 
 /* Charts. The values come from the table that each one has, latest first. */
 
-function showTooltip(plot, event) {
+function showTooltip(plot, x) {
+  for (const part of all(".cursor, .tooltip")) part.remove();
+  if (!plot) return;
   const { tHead, tBodies: [{ rows }] } = one("table", plot.parentElement);
   const box = plot.getBoundingClientRect();
-  const at = Math.max(0, Math.min(rows.length - 1, Math.floor(((event.clientX - box.left) / box.width) * rows.length)));
+  const at = Math.max(0, Math.min(rows.length - 1, Math.floor(((x - box.left) / box.width) * rows.length)));
   const [time, ...values] = [...rows[rows.length - 1 - at].cells].map((cell) => cell.textContent);
   const lines = all("th[class]", tHead).map((series, index) =>
     element("div", "", element("span", `key ${series.className}`, series.textContent), element("b", "", values[index])));
@@ -117,12 +119,8 @@ function showTooltip(plot, event) {
   const percent = (steps) => `${(100 * steps) / rows.length}%`;
   Object.assign(cursor.style, { left: percent(at), width: percent(1) });
   Object.assign(tooltip.style, at < rows.length / 2 ? { left: percent(at + 1.3) } : { right: percent(rows.length - at + 0.3) });
-  hideTooltip(plot);
+  tooltip.dataset.x = x;
   plot.append(cursor, tooltip);
-}
-
-function hideTooltip(plot) {
-  for (const part of all(".cursor, .tooltip", plot)) part.remove();
 }
 
 /* Not every browser lets the keyboard reach a box that scrolls. */
@@ -137,10 +135,6 @@ function enhance(within) {
     const date = new Date(1000 * label.dataset.time);
     label.textContent = "dated" in label.dataset ? localTime(date).slice(0, -3) : clock(date);
   }
-  for (const plot of all(".plot", within)) {
-    plot.onpointermove = plot.onpointerdown = (event) => showTooltip(plot, event);
-    plot.onpointerleave = () => hideTooltip(plot);
-  }
   all("pre.json, pre.sql, code.json", within).forEach(colour);
   all("pre.json, pre.sql, [data-copy]", within).forEach(addCopyButton);
   addTabStops(within);
@@ -148,39 +142,81 @@ function enhance(within) {
 
 /* Live regions */
 
-const live = { isPaused: stored("sessionStorage", "paused") === "yes", trouble: "", timer: 0, isBusy: false, freshAt: new Date(), sources: new Map() };
+/* Ages go by the wall clock, because the others stand still while a laptop sleeps. */
+const live = {
+  isPaused: stored("sessionStorage", "paused") === "yes", isBusy: false, isHeld: false, isDoubted: false, trouble: "",
+  askedAt: Date.now(), freshAt: Date.now(), took: 0, usuallyTakes: 0, sources: new Map(),
+};
+const since = (time) => Math.abs(Date.now() - time);
 
+/* A page that is slow to make keeps the server busy for a tenth of the time at most. */
+function refreshPeriod() {
+  const wanted = 1000 * Math.min(...all("[data-live]").map((region) => Number(region.dataset.live) || 5));
+  return Math.min(Math.max(wanted, 10 * live.usuallyTakes), 60000);
+}
+
+/* The button's word and the banner's sentence. */
+function liveState() {
+  const from = `This page is from ${localTime(new Date(live.freshAt))}.`;
+  if (live.isPaused) return ["Paused", ""];
+  if (live.trouble) return ["Offline", `${live.trouble} ${from}`];
+  if (live.isDoubted || since(live.freshAt) > refreshPeriod() + live.usuallyTakes + 4000)
+    return ["Waiting", live.isBusy && since(live.askedAt) > 2000 ? `No answer has come yet. ${from}` : ""];
+  return live.isHeld ? ["Held", "The text that you have selected has changed. Clear the selection to see how."] : ["Live", ""];
+}
+
+/* The stylesheet hides good news in any state but Live. */
 function showLiveState() {
-  const button = one("#live");
-  button.textContent = button.dataset.state = live.isPaused ? "Paused" : live.trouble ? "Offline" : "Live";
-  const notice = live.trouble && `${live.trouble} This page is from ${localTime(live.freshAt)}.`;
+  const [state, notice] = liveState();
+  if (root.dataset.state !== state) one("#live").textContent = root.dataset.state = state;
   if (one("#away").textContent !== notice) one("#away").textContent = notice;
 }
 
-function isEdited(field) {
-  if (field.options) return field.selectedIndex !== Math.max(0, [...field.options].findLastIndex((option) => option.defaultSelected));
-  return field.matches("[type=checkbox], [type=radio]") ? field.checked !== field.defaultChecked : field.value !== field.defaultValue;
+/* What makes an element the same one in the next version of its region. */
+function identity(node) {
+  const name = node.getAttribute("href") ?? (node.name ? `${node.name}=${node.defaultValue}` : node.className);
+  return `${name} ${node.closest(".chart")?.querySelector("h3").textContent}`;
 }
 
-/* A region stays as it is while the reader has something in it that its successor cannot take over. */
+function successor(node, region, fresh, describe = identity) {
+  const alike = (within) => all(node.localName, within).filter((other) => describe(other) === describe(node));
+  return alike(fresh)[alike(region).indexOf(node)];
+}
+
+/* The new version takes over what the reader has opened, typed, selected or pointed at. False if selected text has changed. */
 function replaceRegion(region, fresh) {
   const source = fresh.outerHTML;
-  const selection = getSelection();
-  const focused = region.contains(document.activeElement) ? document.activeElement : null;
-  const heir = focused?.matches("a") && all("a", fresh).find((link) => link.getAttribute("href") === focused.getAttribute("href"));
-  /* A click leaves the focus on its button, where nobody sees or needs it. */
-  const wouldLoseFocus = !heir && focused?.matches(":focus-visible");
-  if (source === live.sources.get(region.id) || wouldLoseFocus || (!selection.isCollapsed && selection.containsNode(region, true))) return;
-  if (one("details[open], :active, .tooltip", region) || all("input, select, textarea", region).some(isEdited)) return;
+  if (source === live.sources.get(region.id)) return true;
+  enhance(fresh);
 
-  const scrolled = all(".table, pre", region).map((box) => [box.scrollLeft, box.scrollTop]);
+  const selection = getSelection();
+  const ends = [selection.anchorNode, selection.anchorOffset, selection.focusNode, selection.focusOffset];
+  const around = !selection.isCollapsed && selection.containsNode(region, true) && selection.getRangeAt(0).commonAncestorContainer;
+  const selected = around instanceof Text ? around.parentElement : around;
+  const sameText = selected && successor(selected, region, fresh, (node) => node.className + node.innerHTML);
+  if (selected && !sameText) return false;
+
+  const pairs = (selector) => all(selector, region).map((node) => [node, successor(node, region, fresh)]).filter(([, next]) => next);
+  const scrolled = pairs(".table, pre").map(([box, next]) => [box === selected ? box : next, box.scrollLeft, box.scrollTop]);
+  const [[plot, nextPlot] = []] = pairs(".plot:has(.tooltip)");
+  const focused = region.contains(document.activeElement) && document.activeElement;
+  const heir = focused && successor(focused, region, fresh);
+  for (const [details, next] of pairs("details")) next.open = details.open;
+  for (const [field, next] of pairs("input:not([type=hidden]), select, textarea")) next.replaceWith(field);
+  if (selected) sameText.replaceWith(selected);
+
   live.sources.set(region.id, source);
   region.replaceWith(fresh);
-  enhance(fresh);
-  all(".table, pre", fresh).forEach((box, index) => scrolled[index] && box.scrollTo(...scrolled[index]));
-  if (heir) heir.focus({ preventScroll: true });
+  addTabStops(fresh);
+  for (const [box, left, top] of scrolled) box.scrollTo(left, top);
+  if (plot) showTooltip(nextPlot, one(".tooltip", plot).dataset.x);
+  /* The focus never passes to a neighbour, on which Enter would do something else. */
+  if (focused) ([focused, heir].find((node) => node?.isConnected) ?? Object.assign(fresh, { tabIndex: -1 })).focus({ preventScroll: true });
+  if (selected) selection.setBaseAndExtent(...ends);
+  return true;
 }
 
+/* Returns what has gone wrong, if anything. */
 async function fetchRegions() {
   let response, page;
   try {
@@ -190,51 +226,56 @@ async function fetchRegions() {
     return "queen ui does not answer.";
   }
   if (response.status === 401 || response.redirected) return "Your session has ended: reload to log in.";
+  /* A reverse proxy answers with a page of its own. */
+  if (!one("#away", page)) return "queen ui does not answer.";
   if (response.status === 503) return "The database does not answer.";
   /* The page of a message that is gone has status 404, and says so in its region. */
   if (!response.ok && !one("[data-live]", page)) return `Refreshing failed: ${one("h1", page)?.textContent ?? response.status}.`;
-  if (live.isPaused) return "";
-  for (const region of all("[data-live], #warnings")) {
-    const fresh = page.getElementById(region.id);
-    if (fresh) replaceRegion(region, document.adoptNode(fresh));
-  }
+  /* A click is lost if its link is replaced while the button is down. */
+  if (live.isPaused || one("[data-live]:active")) return "";
+
+  const regions = all("[data-live], #warnings").map((region) => [region, page.getElementById(region.id)]);
+  if (regions.some(([, fresh]) => !fresh)) return location.reload() ?? "";
+  live.isHeld = regions.map(([region, fresh]) => replaceRegion(region, document.adoptNode(fresh))).includes(false);
+  Object.assign(live, { freshAt: live.askedAt, isDoubted: false });
   document.title = page.title;
-  live.freshAt = new Date();
   return "";
 }
 
-/* A page that is slow to make keeps the server busy for a tenth of the time at most. */
-function scheduleRefresh(took = 0) {
-  const wanted = 1000 * Math.min(...all("[data-live]").map((region) => Number(region.dataset.live) || 5));
-  clearTimeout(live.timer);
-  live.timer = setTimeout(refresh, Math.min(Math.max(wanted, 9 * took), 60000));
-}
-
-async function refresh() {
-  if (live.isPaused || live.isBusy || document.hidden) return;
+async function refreshIfDue() {
+  showLiveState();
+  if (live.isPaused || live.isBusy || document.hidden || since(live.askedAt) < refreshPeriod()) return;
+  Object.assign(live, { isBusy: true, askedAt: Date.now() });
   const began = performance.now();
-  live.isBusy = true;
   try {
     live.trouble = await fetchRegions();
   } finally {
-    live.isBusy = false;
+    /* Neither an outage nor one late answer shows that the page is slow to make. */
+    const took = live.trouble.endsWith("not answer.") ? 0 : performance.now() - began;
+    Object.assign(live, { isBusy: false, took, usuallyTakes: Math.min(took, live.took) });
     showLiveState();
-    scheduleRefresh(performance.now() - began);
   }
 }
 
+/* Anything may have happened while the page was hidden, paused or left. */
+function lookAgain() {
+  live.isDoubted = true;
+  if (!live.isBusy) live.askedAt = 0;
+  refreshIfDue();
+}
+
 function startLive() {
-  for (const region of all("[data-live]")) live.sources.set(region.id, region.outerHTML);
-  if (!live.sources.size || !one("#live")) return;
+  if (!one("[data-live]") || !one("#live")) return;
+  for (const region of all("[data-live], #warnings")) live.sources.set(region.id, region.outerHTML);
   offer("#live", () => {
     live.isPaused = !live.isPaused;
     stored("sessionStorage", "paused", live.isPaused ? "yes" : "no");
-    showLiveState();
-    refresh();
+    lookAgain();
   });
-  document.addEventListener("visibilitychange", refresh);
+  document.addEventListener("visibilitychange", lookAgain);
+  addEventListener("pageshow", (event) => event.persisted && lookAgain());
+  setInterval(refreshIfDue, 250);
   showLiveState();
-  scheduleRefresh();
 }
 
 /* Keys */
@@ -281,7 +322,12 @@ document.addEventListener("DOMContentLoaded", () => {
   enhance(document);
   offer("#theme", switchTheme);
   offer("#show-keys", shortcuts["?"]);
+  one("#zone").textContent = `Times are in ${Intl.DateTimeFormat().resolvedOptions().timeZone}.`;
   document.addEventListener("keydown", onKey);
+  /* A finger leaves a chart as soon as it is lifted, so a tooltip stays until something else is pointed at. */
+  document.onpointermove = document.onpointerdown = (event) => showTooltip(event.target.closest?.(".plot"), event.clientX);
+  /* A button that the stylesheet has disabled for the pointer is disabled for Enter too. */
+  document.onsubmit = (event) => !event.submitter || getComputedStyle(event.submitter).pointerEvents !== "none";
   addEventListener("resize", () => addTabStops(document));
   setInterval(() => document.hidden || showTimes(document), 5000);
 });
