@@ -2,12 +2,10 @@
 // tier: more
 'use strict';
 
-const { execFileSync, spawn } = require('node:child_process');
-const { once } = require('node:events');
-const fs = require('node:fs');
 const axe = require('axe-core');
 const { assert, main, test } = require('./browser');
 const { completions, deaths, retries, startWorker, textOf } = require('./looks');
+const { startCluster, testWithCluster } = require('./outages');
 
 const PHONE = { width: 390, height: 844 };
 const LONG = `Billing::${'Invoice'.repeat(12)}Job`;
@@ -83,12 +81,8 @@ test('on a phone, a list shows the error, and the keyboard alone retries the job
 });
 
 async function onCluster(t) {
-  const cluster = spawn('/usr/bin/python3', ['-B', 'test/cli/small_cluster.py'], { stdio: ['pipe', 'pipe', 'inherit'] });
-  const ended = once(cluster, 'close');
-
-  t.servers.push({ log: '', stop: () => cluster.stdin.end() && ended });
-  const [proxy] = await Promise.race([once(cluster.stdout, 'data'), ended]);
-  const page = await t.open('/cluster', { args: ['-d', String(proxy), '--mask', 'order'] });
+  const { proxy } = await startCluster(t, 1);
+  const page = await t.open('/cluster', { args: ['-d', proxy, '--mask', 'order'] });
 
   assert.deepEqual(await findings(page), []);
   for (const [target, text] of [['/cluster', /Nodes up 1/], ['/workers', /postgres idle/], ['/types', /no order \?/],
@@ -99,8 +93,6 @@ async function onCluster(t) {
   }
 }
 
-if (fs.existsSync(`${String(execFileSync('pg_config', ['--sharedir'])).trim()}/extension/plproxy.control`))
-  test("the cluster's page has no serious finding, and a proxy serves a reader masked pages", onCluster);
-else console.log('ok access: on a cluster # SKIP not available: PL/Proxy');
+testWithCluster("the cluster's page has no serious finding, and a proxy serves a reader masked pages", onCluster);
 
 main();

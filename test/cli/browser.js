@@ -70,13 +70,13 @@ class Trial {
     };
   }
 
-  // Starts a queen ui, and returns { address (with the token), origin, local (where it listens), log, stop() }.
+  // Starts a queen ui, and returns { address (with the token), origin, local (where it listens), log, stop(signal) }.
   async serve(args = [], environment = {}) {
     const listen = args.includes('--listen') ? [] : ['--listen', '0'];
     const child = spawn('queen', ['ui', '--timeout', `${PATIENCE}ms`, ...listen, ...args],
       { env: { ...process.env, PGDATABASE: this.database, ...environment } });
     const ended = once(child, 'close');
-    const server = { log: '', stop: () => { child.kill(); return ended; } };
+    const server = { log: '', stop: (signal) => { child.kill(signal); return ended; } };
 
     this.servers.push(server);
     child.stderr.on('data', (data) => { server.log += data; });

@@ -3,26 +3,11 @@
 'use strict';
 
 const { assert, main, test, until } = require('./browser');
-const { textOf, tilesOf } = require('./looks');
+const { deaths, textOf, tilesOf } = require('./looks');
+const { openStill, tick } = require('./outages');
 
 const add = (t, queue) => t.sql(`SELECT queen.enqueue('${queue}', '1'); SELECT queen.collect()`);
 const focused = (page) => page.evaluate('document.activeElement.ariaLabel ?? document.activeElement.textContent');
-
-// A page whose timers run only in tick.
-async function openStill(t, address, options) {
-  const page = await t.open(address, options);
-
-  await page.clock.install({ time: 0 });
-  await page.clock.pauseAt(3600000);
-  await page.reload();
-  return page;
-}
-
-// Lets a refresh fall due and end.
-async function tick(page) {
-  await page.clock.fastForward(60000);
-  await until(() => page.evaluate('!live.isBusy'));
-}
 
 test('keys skip to the content, search, move through a list and go to pages', async (t) => {
   ['a', 'b', 'c'].forEach((queue) => add(t, queue));
@@ -87,31 +72,6 @@ test('live regions refresh, but not while paused or hidden', async (t) => {
   await until(async () => (await tilesOf(page)).Ready === '4');
 });
 
-test('a refresh keeps the focus, a selection and open details', async (t) => {
-  add(t, 'mail');
-  const page = await openStill(t, '/queue?name=mail');
-
-  await until(async () => await page.reload() && await page.locator('.chart').count());
-  await page.locator('.chart details').first().evaluate((details) => { details.open = true; });
-  await page.locator('.stat.dead').focus();
-  add(t, 'mail');
-  await tick(page);
-  assert.equal((await tilesOf(page)).Ready, '2');
-  assert.match(await focused(page), /^Dead/);
-  assert.equal(await page.locator('details[open]').count(), 1);
-
-  await page.locator('.stat.ready b').selectText();
-  add(t, 'mail');
-  await tick(page);
-  assert.equal(await page.evaluate('String(getSelection())'), '2');
-
-  await page.goto('/schedules?queue=mail');
-  await page.keyboard.press('/');
-  t.sql("SELECT queen.schedule('mail', 'reminder', '1', delay => '1 day')");
-  await tick(page);
-  assert.equal(await page.evaluate('document.activeElement.name'), 'key');
-});
-
 test('a job is followed until it is gone, also after a click on Copy', async (t) => {
   const id = t.sql("SELECT queen.enqueue('mail', '1')");
   const page = await openStill(t, `/message?id=${id}`, { permissions: ['clipboard-write'] });
@@ -155,6 +115,53 @@ test('times are relative with a script and absolute without; a statement can be 
   const plain = await t.open('/', { javaScriptEnabled: false });
   assert.match(await textOf(plain, '#summary time'), /^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d/);
   assert.equal(await plain.locator('button:visible').count(), 0);
+});
+
+test('a page names the zone in which it shows times', async (t) => {
+  add(t, 'mail');
+  const page = await t.open('/', { timezoneId: 'Asia/Tokyo' });
+
+  await page.getByText('Times are in Asia/Tokyo.').waitFor();
+  await page.goto('/dead');
+  assert.ok(await page.locator('#zone').isHidden());
+});
+
+test('a button for the selected letters does nothing without one, also by keyboard and without a script', async (t) => {
+  t.sql(deaths('mail', 'Invoice', 1, 'no tax rate'));
+  const page = await t.open('/dead?queue=mail');
+  const plain = await t.open('/dead?queue=mail', { javaScriptEnabled: false });
+
+  await page.evaluate("addEventListener('submit', (event) => { window.isSent = !event.defaultPrevented; })");
+  for (const control of [page.getByText('Retry selected'), page.getByText('Discard selected'), page.getByRole('checkbox')]) {
+    await page.evaluate('window.isSent = null');
+    await control.press('Enter');
+    assert.equal(await page.evaluate('window.isSent'), false);
+  }
+  assert.ok(await plain.getByText('Retry selected').isHidden());
+  for (const one of [page, plain]) {
+    await one.getByRole('checkbox').check();
+    await one.getByText('Retry selected').press('Enter');
+    await one.locator('#action').waitFor();
+  }
+});
+
+test('on a phone, a tap on a chart shows its value until something else is tapped', async (t) => {
+  add(t, 'mail');
+  const page = await openStill(t, '/queue?name=mail', { viewport: { width: 375, height: 700 }, hasTouch: true, isMobile: true });
+
+  await until(async () => await page.reload() && await page.locator('.chart').count());
+  const plot = page.locator('.plot').first();
+  const { width } = await plot.boundingBox();
+
+  for (const share of [0.02, 0.49, 0.51, 0.99]) {
+    await plot.tap({ position: { x: share * width, y: 40 } });
+    assert.match(await textOf(page, '.tooltip'), /^\d\d:\d\d.* Added /i);
+    const box = await page.locator('.tooltip').boundingBox();
+
+    assert.ok(box.x >= 0 && box.x + box.width <= 375, `at ${share}: ${JSON.stringify(box)}`);
+  }
+  await page.locator('h1').tap();
+  assert.equal(await page.locator('.tooltip').count(), 0);
 });
 
 main();

@@ -1,26 +1,12 @@
-// What of queen ui only a browser shows: logins, cookies, other origins, a proxy with TLS, and a server that goes away.
+// What of queen ui only a browser shows: logins, cookies, other origins, and a server that goes away.
 // tier: more
 'use strict';
 
-const { execFileSync } = require('node:child_process');
-const { once } = require('node:events');
-const fs = require('node:fs');
 const http = require('node:http');
-const https = require('node:https');
 const { assert, main, test, until } = require('./browser');
+const { listen, pgCtl } = require('./outages');
 
 const PAUSE = '/action?do=pause&queue=mail';
-const DATA = process.env.QUEEN_SERVER_DATA;
-
-function pgCtl(...args) {
-  execFileSync(`${process.cwd()}/tools/as_user.sh`,
-    ['pg_ctl', '-s', '-D', DATA, '-l', process.env.QUEEN_SERVER_LOG, ...args], { cwd: '/', stdio: 'ignore' });
-}
-
-async function listen(server) {
-  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
-  return `127.0.0.1:${server.address().port}`;
-}
 
 const isPaused = (t) => t.sql('SELECT paused FROM queen.describe_queues()') === 't';
 
@@ -109,38 +95,6 @@ test('a confirmation keeps its SQL in step with its fields, also without scripts
   }
 });
 
-test('behind a proxy with TLS and a prefix, a role logs in, acts and logs out', async (t) => {
-  t.sql("SELECT queen.create_queue('mail', 'work'); CREATE ROLE ann LOGIN PASSWORD 'pä ss&'; SELECT queen.grant_admin('ann')");
-  fs.writeFileSync(`${DATA}/pg_hba.conf`, `local all ann scram-sha-256\n${fs.readFileSync(`${DATA}/pg_hba.conf`)}`);
-  pgCtl('restart');
-
-  const pem = execFileSync('openssl', ['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes',
-    '-subj', '/CN=127.0.0.1', '-keyout', '-'], { stdio: 'pipe' });
-  const proxy = await listen(https.createServer({ key: pem, cert: pem }, (request, response) => {
-    if (!request.url.startsWith('/queen/')) return response.writeHead(404).end();
-    request.pipe(http.request(`${server.local}${request.url}`, { method: request.method, headers: request.headers },
-      (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers))));
-  }));
-  const server = await t.serve(['--login', '--public-url', `https://${proxy}/queen`]);
-  const page = await t.visitor({ ignoreHTTPSErrors: true });
-  const logIn = async (password) => {
-    await page.getByLabel('Role', { exact: true }).fill('ann');
-    await page.getByLabel('Password').fill(password);
-    await page.getByRole('button', { name: 'Log in' }).click();
-  };
-
-  await page.goto(`https://${proxy}/queen${PAUSE}`);
-  await logIn('wrong');
-  await page.getByText('The login has failed.').waitFor();
-  await logIn('pä ss&');
-  await page.getByRole('button', { name: 'Pause', exact: true }).click();
-  await page.getByText('Paused queue "mail".').waitFor();
-  assert.ok(isPaused(t));
-  await page.getByRole('button', { name: 'Log out' }).click();
-  await page.getByLabel('Password').waitFor();
-  assert.deepEqual(await page.context().cookies(), []);
-});
-
 test('a page waits for a server that has gone away, and comes back by itself', async (t) => {
   t.sql("SELECT queen.create_queue('mail', 'work')");
   const page = await t.open(PAUSE);
@@ -149,6 +103,7 @@ test('a page waits for a server that has gone away, and comes back by itself', a
   try {
     await page.getByRole('button', { name: 'Pause', exact: true }).click();
     await page.getByRole('heading', { name: 'Waiting for the database' }).waitFor();
+    await page.getByText('Nothing was changed.').waitFor();
     await page.goto(PAUSE);
     await page.getByText('This page tries again by itself.').waitFor();
   } finally {

@@ -9,6 +9,7 @@
 #include <fmt/format.h>
 
 #include "actions/action.h"
+#include "base/text.h"
 #include "ui/sessions.h"
 
 namespace queen::cli::ui
@@ -41,6 +42,18 @@ ask_for_right(Connection &db, const std::string &right, const OptionalText &queu
 		/* in doubt, the action's page will say what is wrong */
 		return error.sqlstate != "42501";
 	}
+}
+
+/* A form's parameter "typed" lists its text fields, which lose the spaces around them. Names in links stay exact. */
+Url
+as_meant(Url url)
+{
+	const std::string typed = " " + url.find("typed").value_or("") + " ";
+
+	for (auto &[name, value] : url.parameters)
+		if (typed.find(" " + name + " ") != std::string::npos)
+			value = std::string(without_blanks(value));
+	return url.with("typed", std::nullopt);
 }
 
 } // namespace
@@ -76,7 +89,7 @@ way_back(const Url &from)
 }
 
 Request::Request(Url address, std::shared_ptr<Session> visitor, bool read_only, const Mask &hidden)
-	: url(std::move(address)), is_read_only(read_only), mask(hidden), session(std::move(visitor))
+	: url(as_meant(std::move(address))), is_read_only(read_only), mask(hidden), session(std::move(visitor))
 {
 }
 
@@ -170,7 +183,8 @@ Request::action(const char *name, std::initializer_list<std::pair<const char *, 
 bool
 Request::may(const char *action_name, const OptionalText &queue, bool by_id)
 {
-	if (is_read_only || (mask.is_on() && action_name == std::string_view("correct")))
+	if (is_read_only || session->pool->names().is_standby ||
+		(mask.is_on() && action_name == std::string_view("correct")))
 		return false;
 	return has_right(function_for_action(action_name, by_id), queue);
 }

@@ -84,9 +84,11 @@ Pool::borrow()
 	connection.has_left_out_node = false;
 	connection.on_notice = [](bool, const Error &) {};
 
+	const char *standby = PQparameterStatus(connection.get(), "in_hot_standby");
 	const std::lock_guard names_lock(mutex_);
 
-	names_ = {PQdb(connection.get()), PQuser(connection.get()), connection.is_proxy()};
+	names_ = {PQdb(connection.get()), PQuser(connection.get()), connection.is_proxy(),
+			  !connection.is_proxy() && standby != nullptr && standby == std::string_view("on")};
 	return {loan, &connection};
 }
 

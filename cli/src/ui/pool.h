@@ -34,6 +34,7 @@ class Pool
 		std::string database;
 		std::string role;
 		bool is_proxy = false;
+		bool is_standby = false;
 	};
 	Names names();
 

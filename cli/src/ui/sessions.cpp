@@ -74,6 +74,26 @@ Session::take_flash()
 }
 
 std::string
+Session::new_form_token() const
+{
+	return csrf_ + new_secret();
+}
+
+bool
+Session::owns_form(std::string_view token) const
+{
+	return is_same_secret(token.substr(0, csrf_.size()), csrf_);
+}
+
+bool
+Session::mark_form(std::string_view token, bool is_sent)
+{
+	const std::lock_guard lock(mutex_);
+
+	return is_sent ? sent_forms_.insert(digest_of(token)).second : sent_forms_.erase(digest_of(token)) > 0;
+}
+
+std::string
 Sessions::add(std::shared_ptr<Session> session)
 {
 	std::string cookie = new_secret();

@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <map>
+#include <set>
 
 #include "ui/pool.h"
 
@@ -30,13 +31,18 @@ struct Session
 	void set_flash(Flash flash);
 	Flash take_flash();
 
+	/* A form's token is the session's secret and one of its own, by which the form is known if it is sent twice. */
+	std::string new_form_token() const;
+	bool owns_form(std::string_view token) const;
+
+	/* Returns false if the form was marked so already. */
+	bool mark_form(std::string_view token, bool is_sent);
+
 	std::shared_ptr<Pool> pool;
 	Clock::time_point expires;
 
 	/* A browser sends a cookie to every port of a host, so another user's server may get it. It is of no use to them. */
 	std::optional<unsigned> local_user;
-
-	const std::string csrf = new_secret();
 
 	/* When its last action was done, in seconds since the epoch. */
 	std::atomic<double> last_change = 0;
@@ -44,6 +50,8 @@ struct Session
   private:
 	std::mutex mutex_;
 	Flash flash_;
+	const std::string csrf_ = new_secret();
+	std::set<std::string> sent_forms_; /* digests */
 };
 
 class Sessions

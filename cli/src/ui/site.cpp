@@ -80,6 +80,32 @@ kind_of(const Error &error)
 	return {500, "This page cannot be shown"};
 }
 
+/* A browser sends a form again if its answer is lost or reloaded. Only a form that was refused may be. */
+Response
+post_once(const Page &page, Request &request, const std::string &token)
+{
+	Session &session = *request.session;
+
+	if (!session.mark_form(token, true))
+	{
+		session.set_flash(
+			{"Nothing was changed. This form was sent before, and may have been carried out then.", true});
+		return Response::redirect(way_back(request.url));
+	}
+	try
+	{
+		Response response = page.post(request);
+
+		session.mark_form(token, response.status == 303);
+		return response;
+	}
+	catch (const Error &error)
+	{
+		session.mark_form(token, error.status == ExitStatus::no_connection);
+		throw;
+	}
+}
+
 } // namespace
 
 /* The port is in the cookie's name so that two of these programs on a host do not log each other's visitors out. */
@@ -235,14 +261,20 @@ Site::route(Visit &visit)
 		return log_in(visit, fields_of(http, most_login_bytes), here);
 	if (url.find("token") && options_.token && !visit.session)
 		return log_in(visit, url, here);
+	if (!visit.session && is_post && page != nullptr)
+		return login_page(
+			here, 401,
+			{{"problem", Error("Your session has ended, so nothing was changed now.",
+							   "If you have sent this form before, it may have been carried out then.")}});
 	if (!visit.session)
 		return login_page(here, 401);
 	if (url.find("token") || url.path == "/login")
 		return Response::redirect(here);
 
 	const Url fields = is_post ? fields_of(http, most_form_bytes) : Url();
+	const std::string token = fields.find("csrf").value_or("");
 
-	if (is_post && !is_same_secret(fields.find("csrf").value_or(""), visit.session->csrf))
+	if (is_post && !visit.session->owns_form(token))
 		throw Refusal(403, "the form belongs to another session", "Go back, reload the page and try again.");
 	if (is_post && url.path == "/logout")
 	{
@@ -257,6 +289,15 @@ Site::route(Visit &visit)
 		throw Refusal(403, "these pages are read-only", "queen ui was started with --read-only.");
 	visit.request = std::make_shared<Request>(url, visit.session, options_.is_read_only, options_.mask);
 	visit.request->form = fields.parameters;
+	if (page->post == nullptr)
+		return page->get(*visit.request);
+	/* a form that finds the database away has not been used */
+	visit.request->db();
+	if (visit.session->pool->names().is_standby)
+		throw Refusal(403, "this server is a standby, on which nothing can be changed",
+					  "Start queen ui on the primary.");
+	if (is_post && !fields.find("preview"))
+		return post_once(*page, *visit.request, token);
 	return (is_post ? page->post : page->get)(*visit.request);
 }
 
@@ -277,8 +318,13 @@ Site::failure(Visit &visit, const Error &error)
 				.body = fmt::format("{}\n{}\n", for_terminal(error.what()), error.hint)};
 
 	const bool retries = status == 503 && visit.http.method != "POST";
-	Response response =
-		Response::page("problem", title, {{"problem", visit.session->pool->explained(error)}, {"retries", retries}});
+	Error problem = visit.session->pool->explained(error);
+
+	/* an action that has begun gives a hint of its own */
+	if (status == 503 && !retries && problem.hint.empty())
+		problem.hint = "Nothing was changed.";
+
+	Response response = Response::page("problem", title, {{"problem", problem}, {"retries", retries}});
 
 	response.status = status;
 	if (retries)
@@ -301,6 +347,9 @@ Site::dress(const Visit &visit, Response &response) const
 		const bool is_read = visit.http.method != "HEAD" && visit.http.header("x-queen-refresh").empty();
 		const Flash flash = is_read ? visit.session->take_flash() : Flash();
 
+		/* a page that waits for the database replaces itself before anybody has read it */
+		if (is_read && response.status == 503)
+			visit.session->set_flash(flash);
 		for (const Page &entry : all_pages())
 			if (entry.label != nullptr && (names.is_proxy || !entry.is_for_proxy))
 				common["navigation"].add({{"label", entry.label},
@@ -314,7 +363,8 @@ Site::dress(const Visit &visit, Response &response) const
 		common["here"] = visit.url;
 		common["database"] = names.database;
 		common["role"] = names.role;
-		common["csrf"] = visit.session->csrf;
+		common["is_standby"] = names.is_standby;
+		common["csrf"] = visit.session->new_form_token();
 		common["logout"] = options_.token ? Data() : Data(Url("/logout"));
 		if (!flash.text.empty())
 			common["flash"] = {{"sentence", flash.text}, {"succeeded", !flash.is_warning}};
