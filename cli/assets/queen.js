@@ -118,9 +118,10 @@ function showTooltip(plot, x) {
   const [cursor, tooltip] = [element("div", "cursor"), element("div", "tooltip", element("b", "", time), ...lines)];
   const percent = (steps) => `${(100 * steps) / rows.length}%`;
   Object.assign(cursor.style, { left: percent(at), width: percent(1) });
-  Object.assign(tooltip.style, at < rows.length / 2 ? { left: percent(at + 1.3) } : { right: percent(rows.length - at + 0.3) });
-  tooltip.dataset.x = x;
+  const [side, steps] = at < rows.length / 2 ? ["left", at + 1.3] : ["right", rows.length - at + 0.3];
   plot.append(cursor, tooltip);
+  tooltip.style[side] = `min(${percent(steps)}, 100% - ${tooltip.offsetWidth}px)`;
+  tooltip.dataset.x = x;
 }
 
 /* Not every browser lets the keyboard reach a box that scrolls. */
@@ -179,8 +180,9 @@ function identity(node) {
 }
 
 function successor(node, region, fresh, describe = identity) {
-  const alike = (within) => all(node.localName, within).filter((other) => describe(other) === describe(node));
-  return alike(fresh)[alike(region).indexOf(node)];
+  const wanted = describe(node);
+  const [before, after] = [region, fresh].map((within) => all(node.localName, within).filter((other) => describe(other) === wanted));
+  return before.length === after.length ? after[before.indexOf(node)] : undefined;
 }
 
 /* The new version takes over what the reader has opened, typed, selected or pointed at. False if selected text has changed. */

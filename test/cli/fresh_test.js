@@ -37,7 +37,7 @@ async function openCharts(t, address) {
   t.sql(`${completions('mail', 'Receipt', 1)} SELECT queen.collect()`);
   const page = await openStill(t, address, { environment: { PGOPTIONS: '-c queen.failing_after=0' } });
 
-  await until(async () => await page.reload() && await page.locator('.chart').count() > 1);
+  await until(async () => await page.reload() && await page.locator('.chart').count());
   return page;
 }
 
@@ -135,7 +135,7 @@ test('"No dead letters" gives way to the first one', async (t) => {
 
 test("a type's page follows, and keeps its open values, their scrolling, the focus, a tooltip and a selection", async (t) => {
   const page = await openCharts(t, '/type?queue=mail&name=Receipt');
-  const chart = page.locator('.chart').nth(1);
+  const chart = page.locator('.chart').first();
 
   await chart.getByText('Values').press('Enter');
   await chart.locator('.table').evaluate((box) => box.scrollTo(0, 90));
