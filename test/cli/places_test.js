@@ -16,7 +16,7 @@ const isWell = (page) => page.locator('[data-verdict]').isVisible();
 // An action that would have its effect again if it were repeated.
 const RULE = "SELECT queen.create_queue('orders', 'log'); SELECT queen.declare_cron('orders', 'yearly', '0 0 1 1 *', '1')";
 const RUN = '/action?do=run-cron&queue=orders&timer=yearly';
-const runs = (t) => Number(t.sql("SELECT count(*) FROM queen.pop('orders', gen_random_uuid()::text)"));
+const runs = (t) => Number(t.sql("SELECT count(*) FROM queen.peek('orders')"));
 
 // A proxy with TLS for the path /queen/. Returns { url, start(args), losesAnswers }.
 async function startProxy(t, { stripsPrefix }) {
@@ -199,7 +199,7 @@ test('a confirmation that outlives a restart with --read-only neither previews n
   await page.goto(`${CONFIGURE}&token=${environment.QUEEN_UI_TOKEN}`);
   await server.stop();
   await t.serve(['--listen', new URL(server.origin).port, '--read-only'], environment);
-  const home = await page.request.get(`/?token=${environment.QUEEN_UI_TOKEN}&x`);
+  const home = await page.request.get(`/?token=${environment.QUEEN_UI_TOKEN}`);
   const form = { ...Object.fromEntries(await page.evaluate("[...new FormData(document.querySelector('#action'))]")), value: '17' };
 
   assert.match(await home.text(), />read-only</);

@@ -291,9 +291,8 @@ Site::route(Visit &visit)
 	visit.request->form = fields.parameters;
 	if (page->post == nullptr)
 		return page->get(*visit.request);
-	/* a form that finds the database away has not been used */
-	visit.request->db();
-	if (visit.session->pool->names().is_standby)
+	/* this comes first, so that a form that finds the database away can be sent again */
+	if (Connection &db = visit.request->db(); !db.is_proxy() && db.run("SELECT pg_is_in_recovery()").value().boolean())
 		throw Refusal(403, "this server is a standby, on which nothing can be changed",
 					  "Start queen ui on the primary.");
 	if (is_post && !fields.find("preview"))
