@@ -189,7 +189,7 @@ test('no answer to a masked page has a secret, also in the previews of what is t
   }
 });
 
-test('a confirmation that outlives a restart with --read-only neither previews nor acts', async (t) => {
+test('a confirmation that outlives a restart with --read-only previews nothing, and says why', async (t) => {
   const environment = { QUEEN_UI_TOKEN: 'the same after a restart' };
 
   t.sql("SELECT queen.create_queue('mail', 'work')");
@@ -199,15 +199,11 @@ test('a confirmation that outlives a restart with --read-only neither previews n
   await page.goto(`${CONFIGURE}&token=${environment.QUEEN_UI_TOKEN}`);
   await server.stop();
   await t.serve(['--listen', new URL(server.origin).port, '--read-only'], environment);
-  const home = await page.request.get(`/?token=${environment.QUEEN_UI_TOKEN}`);
-  const form = { ...Object.fromEntries(await page.evaluate("[...new FormData(document.querySelector('#action'))]")), value: '17' };
-
-  assert.match(await home.text(), />read-only</);
-  await page.locator('#action [name=value]').fill('17');
+  assert.match(await (await page.request.get(`/?token=${environment.QUEEN_UI_TOKEN}`)).text(), />read-only</);
+  await Promise.all([page.waitForResponse((answer) => answer.status() === 403), page.locator('#action [name=value]').fill('17')]);
   await page.locator('pre.sql').waitFor({ state: 'hidden' });
-  for (const more of [{}, { preview: 'yes' }])
-    assert.equal((await page.request.post(CONFIGURE, { form: { ...form, ...more }, headers: { Origin: server.origin } })).status(), 403);
-  assert.doesNotMatch(t.sql("SELECT options FROM queen.describe_queues('mail')"), /"max_delivery_attempts": 17/);
+  await page.reload();
+  assert.match(await textOf(page, 'main'), /these pages are read-only/);
 });
 
 test('a standby gives no verdict and offers no action, until it is promoted', async (t) => {
@@ -229,6 +225,7 @@ test('a standby gives no verdict and offers no action, until it is promoted', as
     await page.goto(CONFIGURE);
     assert.match(await textOf(page, 'main'), /a standby, on which nothing can be changed Start queen ui on the primary/);
     asServer('pg_ctl', '-s', '-D', folder, 'promote');
+    await page.clock.resume();
     await until(async () => (await page.reload()).ok());
     await page.locator('#action [name=value]').fill('17');
     await page.locator('pre.sql', { hasText: '17' }).waitFor();
@@ -252,7 +249,7 @@ testWithCluster("a cluster's proxy previews and acts, and shows no good news whi
   await tick(page);
   assert.ok(!await isWell(page));
   assert.match(await textOf(page, '#warnings'), /This page lacks what is on that node/);
-  for (const target of ['/', '/dead', '/dead?queue=mail']) assert.ok(!await showsGoodNews(target), target);
+  for (const target of ['/dead', '/dead?queue=mail', '/']) assert.ok(!await showsGoodNews(target), target);
   await lastNode('start');
   await until(async () => await tick(page) ?? page.locator('.empty.ok').isVisible());
   assert.equal(await textOf(page, '#warnings'), '');

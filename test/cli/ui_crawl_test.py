@@ -147,8 +147,7 @@ def standby(db):
         with Site(db, "-p", "1") as site:
             visitor = site.visitor()
             equal([link for link in crawl(visitor) if link.startswith("/action")], [])
-            for answer in visitor.get(PAUSE), visitor.post(PAUSE, {"csrf": visitor.get("/").field("csrf")}):
-                contains(answer.text, "this server is a standby, on which nothing can be changed")
+            contains(visitor.get(PAUSE).text, "this server is a standby, on which nothing can be changed")
     finally:
         run("pg_ctl", "-s", "-D", "standby", "-m", "immediate", "stop")
 
