@@ -346,7 +346,13 @@ JobFigures::trouble(std::int64_t patience, std::int64_t now) const noexcept
 	/* near one half, streaks come and go within one stretch of frequent failures */
 	if (mostly_fails(*this, patience, now) && (!fails_often(now) || failures.since <= share.since))
 		return failures;
-	return {.since = share.since, .bad = share.failed, .completed = share.completed};
+
+	Streak frequent = {};
+
+	frequent.since = share.since;
+	frequent.bad = share.failed;
+	frequent.completed = share.completed;
+	return frequent;
 }
 
 bool
