@@ -184,7 +184,8 @@ selection_of(Connection &db, const Arguments &arguments, bool for_lists)
 	for (const std::string &states : arguments.all("state"))
 		selection.add_states(states);
 	selection.key = filter("key");
-	selection.priority = filter("priority");
+	if (const OptionalText priority = filter("priority"))
+		selection.priority = keyword_of(*priority);
 	selection.partition = filter("partition");
 	selection.containing = filter("containing");
 	selection.matching = filter("matching");

@@ -16,8 +16,8 @@ namespace queen::cli::queries
 inline constexpr const char *message_states[] = {"scheduled", "ready",	   "running", "retrying", "waiting", "dead",
 												 "completed", "cancelled", "expired", "replaced", "retained"};
 
-/* In lower case, and without the spaces around it. */
-std::string state_as_typed(std::string_view typed);
+/* A state or priority as it was typed, in lower case and without the spaces around it. */
+std::string keyword_of(std::string_view typed);
 
 /* What is set must all be met. Most members are the arguments of queen.list_jobs. */
 struct MessageSelection

@@ -39,12 +39,12 @@ set_once(OptionalText &criterion, std::string value, const char *name)
 } // namespace
 
 std::string
-state_as_typed(std::string_view typed)
+keyword_of(std::string_view typed)
 {
-	std::string state(without_blanks(typed));
+	std::string word(without_blanks(typed));
 
-	std::ranges::transform(state, state.begin(), [](unsigned char byte) { return std::tolower(byte); });
-	return state;
+	std::ranges::transform(word, word.begin(), [](unsigned char byte) { return std::tolower(byte); });
+	return word;
 }
 
 void
@@ -52,7 +52,7 @@ MessageSelection::add_states(std::string_view list)
 {
 	do
 	{
-		const std::string state = state_as_typed(take_until(list, ','));
+		const std::string state = keyword_of(take_until(list, ','));
 
 		if (std::ranges::find(message_states, state) == std::end(message_states))
 			throw UsageError(fmt::format("invalid state \"{}\"", state),

@@ -187,7 +187,7 @@ int16
 priority_named(const char *given)
 {
 	for (int16 priority = priority_low; priority <= priority_high; priority++)
-		if (pg_strcasecmp(given, priority_text(priority)) == 0)
+		if (strcmp(given, priority_text(priority)) == 0)
 			return priority;
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid priority \"%s\"", excerpt(given)),
 					errhint("Valid priorities are high, medium, and low.")));

@@ -51,7 +51,7 @@ is_unfinished(std::string_view state)
 OptionalText
 chosen_state(const Request &request)
 {
-	const std::string state = state_as_typed(request.text("state").value_or(""));
+	const std::string state = keyword_of(request.text("state").value_or(""));
 
 	return state.empty() ? OptionalText() : state;
 }
@@ -252,7 +252,7 @@ Search::add_row(Data &rows, const Row &row, Source source)
 		{"short_id", short_id(id)},
 		{"arguments", row["_arguments"]},
 		{"last_error", row["last_error"].is_null() ? "" : abridged(error_headline(error.view()), longest_headline)},
-		{"is_earlier", state == "running" || state == "waiting"},
+		{"is_earlier", state == "running" || state == "waiting" || state == "completed"},
 		{"reported", progress_line(request_, row["_progress"])},
 		{"queue_url", first_page().with("queue", queue)},
 		{"took", duration_of(row["duration"])},
