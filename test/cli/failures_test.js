@@ -96,7 +96,8 @@ test('types are searched and paged, and one has its chart, times and causes; nam
   assert.deepEqual((await rowsOf(page, '#list'))[0].slice(0, 5), [`${shown} failingmail`, '', '2', '9', '9']);
   await follow(page, '#list', 'Next');
   assert.equal((await rowsOf(page, '#list')).length, 12);
-  await follow(page, '#list', 'untyped');
+  await follow(page, '#list', 'Jobs without a type');
+  await follow(page, '#type', 'the jobs of the whole queue');
   assert.match(await textOf(page, '#results'), /OldJob \[7\].*untyped/);
   await page.goto('/types?search=t14&order=run');
   assert.equal((await rowsOf(page, '#list')).length, 10);

@@ -160,12 +160,12 @@ columns_of(const Connection &db, Source source, Shape shape)
 
 	const Statement progress = source == Source::jobs ? running_progress() : Statement("NULL::text[]");
 
-	/* Python names its exception last. The error of a running job is that of an earlier attempt. */
+	/* Python names its exception last. The error of a running or completed job is that of an earlier attempt. */
 	return Statement(common_columns)
 		.append(db.left("last_error", 1000))
 		.sql(" AS last_error, ")
 		.append(progress)
-		.sql(" AS _progress, CASE state WHEN 'running' THEN array_to_string(")
+		.sql(" AS _progress, CASE WHEN state IN ('running', 'completed') THEN array_to_string(")
 		.append(progress)
 		.sql(", ' ') ELSE ")
 		.append(db.left("coalesce(CASE WHEN state IN ('retrying', 'dead') THEN last_error END, "
