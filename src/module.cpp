@@ -19,7 +19,6 @@
 #include "log/segments/tail_cache.h"
 #include "log/segments/tail_lock.h"
 #include "message/failed_deliveries.h"
-#include "monitor/minutes.h"
 #include "monitor/published.h"
 #include "queue/consumers.h"
 #include "queue/event_counts.h"
@@ -82,7 +81,6 @@ _PG_init(void)
 	queen::shard_choice_init();
 	queen::repair_requests_init();
 	queen::published_init();
-	queen::minutes_init();
 	queen::scan_marks_init();
 	queen::ledger_init();
 	queen::clock_history_init();

@@ -207,7 +207,7 @@ collect_state(core::Micros)
 	return after(Min(ahead, collect_due()));
 }
 
-/* Record the minute that has ended, for queen.throughput(). */
+/* Record the minute that has ended in the history. */
 core::Micros
 sample_throughput(core::Micros)
 {

@@ -8,7 +8,6 @@
 #include "hotlist/pool.h"
 #include "log/catalog/groups.h"
 #include "log/segments/tail_cache.h"
-#include "monitor/minutes.h"
 #include "monitor/published.h"
 #include "queue/consumers.h"
 #include "server/clock.h"
@@ -88,20 +87,6 @@ consumers_shortage()
 			hint_for("queen.state_consumers", consumers.lack_memory)};
 }
 
-StatusItem
-throughput_shortage()
-{
-	const TimestampTz cut_at = minutes_cut_at();
-
-	if (cut_at <= GetCurrentTimestamp() - USECS_PER_DAY)
-		return {};
-	return {"throughput", "short", psprintf("There is no room for the minutes before %s.", timestamptz_to_str(cut_at)),
-			minutes_lack_file()
-				? "The server's log says why their file could not be used. To keep all minutes in memory, "
-				  "set queen.throughput_size and restart the server."
-				: hint_for("queen.throughput_size")};
-}
-
 } // namespace
 
 const char *
@@ -113,9 +98,8 @@ shortage_state_hint()
 void
 shortages_put_status(StatusItems *items)
 {
-	for (const StatusItem &item : {consumers_shortage(), throughput_shortage()})
-		if (item.item != nullptr)
-			items->append(item);
+	if (const StatusItem item = consumers_shortage(); item.item != nullptr)
+		items->append(item);
 }
 
 void
@@ -135,9 +119,6 @@ shortages_add_problems(LocalArray<Problem> *problems)
 	if (const StatusItem item = consumers_shortage(); item.item != nullptr)
 		problems->append(
 			{Severity::warning, "incomplete_consumers", "Not all consumers are watched", item.detail, item.hint});
-	if (const StatusItem item = throughput_shortage(); item.item != nullptr)
-		problems->append({Severity::notice, "short_history", "The history of throughput is shorter than a day",
-						  item.detail, item.hint});
 }
 
 } // namespace queen

@@ -13,7 +13,7 @@ namespace queen
 /* What to do if queues or groups are left out of the statistics. */
 const char *shortage_state_hint();
 
-/* Add the rows of queen.status() on consumers and throughput that do not fit. Raises. */
+/* Add the row of queen.status() on consumers that do not fit. Raises. */
 void shortages_put_status(StatusItems *items);
 
 /* Add the same as problems, and those of the hot-list and the partition cache. Raises. */

@@ -5,6 +5,8 @@
  */
 #include "monitor/history_rows.h"
 
+#include <algorithm>
+
 #include "core/bytes.h"
 #include "server/memory/containers.h"
 #include "server/settings.h"
@@ -28,12 +30,58 @@ enum HistoryColumn : int
 	history_cols,
 };
 
-TimestampTz
-start_of_step(TimestampTz at, int64 minutes)
-{
-	const int64 length = minutes * USECS_PER_MINUTE;
+constexpr int64 day = 24 * 60;
 
-	return at - (at % length + length) % length;
+/* Rows of so many minutes are merged into longer ones once they are older than `kept`. */
+struct Tier
+{
+	int64 minutes;
+	int64 kept;
+	int64 longer; /* 0: they are deleted */
+};
+
+/* queen.throughput shows any minute of a day. Only types have quarters, and what 1.4 has left. */
+constexpr Tier tiers[] = {{15, USECS_PER_DAY, 60}, {1, USECS_PER_DAY, 60}, {60, 7 * USECS_PER_DAY, day}, {day}};
+constexpr Tier minutes_of_types = {1, USECS_PER_HOUR, 15};
+
+/* Move or delete up to so many rows that begin in this time. Returns how many it has read. */
+int64
+coarsen_tier(const Tier &tier, TimestampTz from, TimestampTz before, TimestampTz now, int64 max_rows)
+{
+	const bool moves = tier.longer != 0 && setting_history_days > 0;
+	const TimestampTz kept_from = history_kept_from(now);
+	LocalHash<HistoryRow, HistoryKey> sums = {};
+	TableWriter writer;
+	IndexScan scan;
+	int64 read = 0;
+
+	sums.create("queen history");
+	index_scan_open(&scan, Table::history, {history_col_minutes + 1, history_col_start_at + 1}, RowExclusiveLock,
+					nullptr, false);
+	for (index_scan_start(&scan, {tier.minutes, {key_from, from}}); read < max_rows && index_scan_next(&scan); read++)
+	{
+		const HistoryRow row = history_read(scan.slot);
+
+		if (row.key.start_at >= before)
+			break;
+		if (&tier == &minutes_of_types && row.key.series >= 0)
+			continue;
+		if (delete_row_unless_locked(scan.table, &scan.slot->tts_tid, scan.snapshot) && moves &&
+			row.key.start_at >= kept_from)
+			sums.enter({row.key.queue_id, row.key.series, start_of_step(row.key.start_at, tier.longer)})->add(row);
+	}
+	index_scan_close(&scan);
+	history_open(&scan, RowExclusiveLock);
+	history_writer_open(&writer, &scan);
+	sums.each([&](HistoryRow *sum) {
+		sum->minutes = tier.longer;
+		history_write(&scan, &writer, *sum);
+	});
+	table_writer_close(&writer);
+	index_scan_close(&scan);
+	sums.destroy();
+	CommandCounterIncrement();
+	return read;
 }
 
 } // namespace
@@ -51,6 +99,12 @@ HistoryRow::add(const HistoryRow &later)
 void
 HistoryRow::add(const core::JobTotals &totals)
 {
+	if (key.series < 0)
+	{
+		amounts[history_completed] += totals.completed;
+		amounts[history_failed] += totals.failed;
+		amounts[history_dead] += totals.dead;
+	}
 	amounts[history_waits] += totals.waits;
 	amounts[history_wait_time] += totals.wait_time;
 	amounts[history_runs] += totals.runs;
@@ -60,9 +114,37 @@ HistoryRow::add(const core::JobTotals &totals)
 }
 
 int64
-history_series_of_type(Name type)
+history_sum_id(const pg_uuid_t *tenant)
 {
-	return (int64) core::load_le<uint64>(type_key(InvalidOid, 0, type).type_hash.bytes) | PG_INT64_MIN;
+	if (tenant == nullptr)
+		return history_sum_of_all;
+	return (int64) hash_bytes_extended(tenant->data, UUID_LEN, 0) | PG_INT64_MIN | 1;
+}
+
+int64
+history_series_of_group(Name name)
+{
+	return Max(hash_bytes((const unsigned char *) name.data, name.size), (uint32) 1);
+}
+
+int64
+history_series_of_type(const TypeKey &key)
+{
+	return (int64) core::load_le<uint64>(key.type_hash.bytes) | PG_INT64_MIN;
+}
+
+TimestampTz
+start_of_step(TimestampTz at, int64 minutes)
+{
+	const int64 length = minutes * USECS_PER_MINUTE;
+
+	return at - (at % length + length) % length;
+}
+
+TimestampTz
+history_kept_from(TimestampTz now)
+{
+	return start_of_step(now, day) - setting_history_days * USECS_PER_DAY;
 }
 
 void
@@ -122,41 +204,46 @@ history_write(IndexScan *scan, TableWriter *writer, const HistoryRow &row)
 		(void) table_writer_insert_unless_exists(writer, values, nulls);
 }
 
+TimestampTz
+history_recorded_until(IndexScan *scan)
+{
+	TimestampTz until = 0;
+
+	if (index_scan_first(scan, {history_sum_of_all, int64{0}}, BackwardScanDirection))
+		until = history_read(scan->slot).end_at();
+	if (index_scan_first(scan, {int64{0}, int64{0}}, BackwardScanDirection))
+		until = std::max(until, history_read(scan->slot).key.start_at);
+	return until;
+}
+
+/* As a row of a day, it is never merged, and expires with its end. */
+void
+history_write_gap(IndexScan *scan, TableWriter *writer, TimestampTz until)
+{
+	HistoryRow gap = {{0, 0, until}, day};
+
+	gap.amounts[history_age] = until - history_recorded_until(scan);
+	if (gap.amounts[history_age] > 0)
+		history_write(scan, writer, gap);
+}
+
 /* A longer row's parts become old together, so it is mostly written once. */
 void
 history_coarsen(int64 rows, TimestampTz now)
 {
-	const TimestampTz expired = start_of_step(now, 24 * 60) - setting_history_days * USECS_PER_DAY;
+	const TimestampTz quarter = start_of_step(now - minutes_of_types.kept, minutes_of_types.longer);
 
-	for (const HistoryTier &tier : history_tiers)
+	/* The queues' minutes lie between them, so each quarter is read only once. If that is missed, they go after a day. */
+	if (start_of_step(now - minutes_of_types.kept, 1) == quarter)
+		(void) coarsen_tier(minutes_of_types, quarter - minutes_of_types.longer * USECS_PER_MINUTE, quarter, now,
+							PG_INT64_MAX);
+	for (const Tier &tier : tiers)
 	{
-		const int64 longer = tier.kept != 0 ? (&tier + 1)->minutes : 0;
 		const TimestampTz before = setting_history_days == 0 ? DT_NOEND
-								   : longer == 0			 ? expired
-															 : start_of_step(now - tier.kept, longer);
-		LocalHash<HistoryRow, HistoryKey> sums = {};
-		TableWriter writer;
-		IndexScan scan;
+								   : tier.longer == 0		 ? history_kept_from(now)
+															 : start_of_step(now - tier.kept, tier.longer);
 
-		sums.create("queen history");
-		index_scan_open(&scan, Table::history, {history_col_minutes + 1, history_col_start_at + 1}, RowExclusiveLock,
-						nullptr, false);
-		for (index_scan_start(&scan, {tier.minutes, {key_below, before}}); rows > 0 && index_scan_next(&scan); rows--)
-			if (const HistoryRow row = history_read(scan.slot);
-				delete_row_unless_locked(scan.table, &scan.slot->tts_tid, scan.snapshot) && longer != 0 &&
-				setting_history_days > 0 && row.key.start_at >= expired)
-				sums.enter({row.key.queue_id, row.key.series, start_of_step(row.key.start_at, longer)})->add(row);
-		index_scan_close(&scan);
-		history_open(&scan, RowExclusiveLock);
-		history_writer_open(&writer, &scan);
-		sums.each([&](HistoryRow *sum) {
-			sum->minutes = longer;
-			history_write(&scan, &writer, *sum);
-		});
-		table_writer_close(&writer);
-		index_scan_close(&scan);
-		sums.destroy();
-		CommandCounterIncrement();
+		rows -= coarsen_tier(tier, DT_NOBEGIN, before, now, rows);
 	}
 }
 

@@ -10,7 +10,9 @@
 namespace queen
 {
 
-/* In the order of their columns. Times are microseconds. The first five are those of a MinuteRecord. */
+struct TypeKey;
+
+/* In the order of their columns. Times are microseconds. */
 enum HistoryAmount : int
 {
 	history_added,
@@ -33,8 +35,8 @@ enum HistoryAmount : int
 
 struct HistoryKey
 {
-	int64 queue_id; /* negative: a sum of queues, as in MinuteRecord */
-	int64 series;	/* 0: the queue; a group's hash, as in MinuteRecord; negative: a type */
+	int64 queue_id; /* negative: a sum of queues; 0: a gap */
+	int64 series;	/* 0: the queue; positive: a group; negative: a type */
 	TimestampTz start_at;
 };
 
@@ -47,21 +49,30 @@ struct HistoryRow
 
 	/* Add a row that does not begin before any that was added so far. */
 	void add(const HistoryRow &later);
+
+	/* A type takes all of them, and a queue only the times. */
 	void add(const core::JobTotals &totals);
+
+	TimestampTz
+	end_at() const
+	{
+		return key.start_at + minutes * USECS_PER_MINUTE;
+	}
 };
 
-/* A row has one of these lengths, and moves into the next when it is older than kept. */
-struct HistoryTier
-{
-	int64 minutes;
-	int64 kept;
-};
+/* The queue_id of the series that adds up a tenant's queues, or with null all queues. */
+int64 history_sum_id(const pg_uuid_t *tenant);
+inline constexpr int64 history_sum_of_all = PG_INT64_MIN;
 
-inline constexpr HistoryTier history_tiers[] = {
-	{1, USECS_PER_HOUR}, {15, USECS_PER_DAY}, {60, 7 * USECS_PER_DAY}, {24 * 60, 0}};
+/* Hashes of names. A group's name outlives a purge, unlike its id. */
+int64 history_series_of_group(Name name);
+int64 history_series_of_type(const TypeKey &key);
 
-/* The series of a type, which may be null. */
-int64 history_series_of_type(Name type);
+/* Rounds down to a multiple of so many minutes, also before the epoch. */
+TimestampTz start_of_step(TimestampTz at, int64 minutes);
+
+/* Rows before this time are deleted. */
+TimestampTz history_kept_from(TimestampTz now);
 
 /* By queue_id, series and start_at. */
 void history_open(IndexScan *scan, LOCKMODE mode, Snapshot snapshot = nullptr);
@@ -70,6 +81,12 @@ HistoryRow history_read(TupleTableSlot *slot);
 /* Insert the row, or add it to the one that has its key and length. Only the keeper writes. */
 void history_write(IndexScan *scan, TableWriter *writer, const HistoryRow &row);
 void history_writer_open(TableWriter *writer, const IndexScan *scan);
+
+/* The end of the last row or gap; 0 if there is none. */
+TimestampTz history_recorded_until(IndexScan *scan);
+
+/* Note that nothing is known from there up to this time. A gap's row has its end as start_at, and its length as age. */
+void history_write_gap(IndexScan *scan, TableWriter *writer, TimestampTz until);
 
 /* Move about so many rows that are too old for their tier, and delete those beyond queen.history_days. */
 void history_coarsen(int64 rows, TimestampTz now);

@@ -1,12 +1,11 @@
 /*
- * history_view.cpp: queen.stat_history.
+ * history_view.cpp: queen.throughput and queen.stat_history, which show the same history in different steps.
  *
- * Raises. Locks: AccessShareLock on the queues, groups and history. Runs in backends, also on a standby.
+ * Raises. Locks: AccessShareLock on the queues and groups; those of history_range.cpp. Runs in backends, also on a standby.
  */
 #include "log/catalog/groups.h"
 #include "message/job_type.h"
-#include "monitor/history_rows.h"
-#include "monitor/sampler.h"
+#include "monitor/history_range.h"
 #include "queue/queues.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/json_writer.h"
@@ -14,6 +13,7 @@
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/rewrites.h"
+#include "workqueue/stats/type_table.h"
 
 namespace queen
 {
@@ -21,6 +21,7 @@ namespace queen
 namespace
 {
 
+/* The two functions differ in their third and fourth. */
 enum HistoryArgument : int
 {
 	history_arg_queue,
@@ -29,53 +30,74 @@ enum HistoryArgument : int
 	history_arg_period,
 	history_arg_until,
 	history_arg_tenant,
+	throughput_arg_period = history_arg_type,
+	throughput_arg_step = history_arg_period,
 };
+
+/* queen.stat_history has steps of so many minutes for periods that begin within this time. */
+constexpr struct
+{
+	int64 minutes;
+	int64 within;
+} history_steps[] = {{1, USECS_PER_HOUR}, {15, USECS_PER_DAY}, {60, 7 * USECS_PER_DAY}};
 
 struct HistoryCall
 {
 	FunctionCallInfo fcinfo;
 	const pg_uuid_t *tenant; /* null: all */
-	LocalArray<int64> queue_ids;
-	int64 series;
-	TimestampTz first;
-	int64 step;
-	std::span<HistoryRow> steps;
-	TimestampTz known_from = DT_NOEND;
+	HistoryRange range;
 };
 
 void
-choose_series(HistoryCall *call)
+add_if_visible(const QueueRow *queue, void *arg)
+{
+	auto *call = (HistoryCall *) arg;
+
+	if ((call->tenant == nullptr || memcmp(&queue->tenant, call->tenant, UUID_LEN) == 0) &&
+		may_use_queue(call->fcinfo, Right::admin, name_from_cstring(queue->name)))
+		(void) call->range.queues.enter(queue->queue_id);
+}
+
+void
+choose_all_queues(HistoryCall *call)
+{
+	if (may_use_all_queues(call->fcinfo, Right::admin))
+	{
+		call->range.scope.queue_id = history_sum_id(call->tenant);
+		return (void) call->range.queues.enter(call->range.scope.queue_id);
+	}
+
+	Snapshot snapshot = register_snapshot_for({Table::queues});
+
+	queues_each(snapshot, add_if_visible, call);
+	UnregisterSnapshot(snapshot);
+}
+
+void
+choose_series(HistoryCall *call, bool has_type)
 {
 	FunctionCallInfo fcinfo = call->fcinfo;
+	HistoryRange *range = &call->range;
 	const bool has_group = has_argument(fcinfo, history_arg_group);
-	const bool has_type = has_argument(fcinfo, history_arg_type);
 	QueueRow queue;
 	GroupRow group;
 
+	range->queues.create("queen summands");
 	if (!has_argument(fcinfo, history_arg_queue))
 	{
-		if (has_group || has_type)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-							errmsg("%s requires a queue", has_group ? "consumer_group" : "type")));
-		if (may_use_all_queues(fcinfo, Right::admin))
-			return (void) call->queue_ids.append(sample_sum_id(call->tenant));
-
-		Snapshot snapshot = register_snapshot_for({Table::queues});
-
-		queues_each(
-			snapshot,
-			[](const QueueRow *row, void *arg) {
-				auto *of = (HistoryCall *) arg;
-
-				if ((of->tenant == nullptr || memcmp(&row->tenant, of->tenant, UUID_LEN) == 0) &&
-					may_use_queue(of->fcinfo, Right::admin, name_from_cstring(row->name)))
-					of->queue_ids.append(row->queue_id);
-			},
-			call);
-		return UnregisterSnapshot(snapshot);
+		if (has_group)
+			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("consumer_group requires a queue"),
+							errhint("Name the queue, or leave out consumer_group to add up all queues.")));
+		if (has_type)
+			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("type requires a queue")));
+		return choose_all_queues(call);
 	}
-	queue_get(call->tenant != nullptr ? call->tenant : setting_tenant(), queue_argument(fcinfo, Right::admin), &queue);
-	call->queue_ids.append(queue.queue_id);
+
+	const Name queue_name = queue_argument(fcinfo, Right::admin);
+
+	queue_get(call->tenant != nullptr ? call->tenant : setting_tenant(), queue_name, &queue);
+	range->scope.queue_id = queue.queue_id;
+	(void) range->queues.enter(queue.queue_id);
 	if (has_group)
 	{
 		const Name name = name_argument(fcinfo, history_arg_group, "consumer_group");
@@ -83,108 +105,133 @@ choose_series(HistoryCall *call)
 		queue_check_kind(&queue, QueueKind::log, "Leave out the argument consumer_group.");
 		if (!group_find(queue.queue_id, name, &group))
 			raise_unknown_group(queue.name, name);
-		call->series = sample_group_hash(name);
+		range->scope = {queue.queue_id, group.group_id, true};
+		range->series = history_series_of_group(name);
 	}
 	if (has_type)
 	{
 		const NullableDatum type = fcinfo->args[history_arg_type];
 
 		queue_check_kind(&queue, QueueKind::work, "Leave out the argument type.");
-		call->series = history_series_of_type(varlena_bytes(type.value).empty() ? Name{} : type_argument(type));
+		range->series = history_series_of_type(
+			type_key(InvalidOid, 0, varlena_bytes(type.value).empty() ? Name{} : type_argument(type)));
 	}
 }
 
-/* The shortest steps that the beginning of the period is still kept in. */
-void
-choose_steps(HistoryCall *call)
+int64
+length_argument(FunctionCallInfo fcinfo, int argno, const char *what, int64 max_days)
 {
-	FunctionCallInfo fcinfo = call->fcinfo;
-	const TimestampTz now = GetCurrentTimestamp();
-	const TimestampTz until = PG_ARGISNULL(history_arg_until) ? now : PG_GETARG_TIMESTAMPTZ(history_arg_until);
-	const HistoryTier *tier = history_tiers;
+	if (PG_ARGISNULL(argno))
+		raise_null_argument(what);
+	return interval_in_range(PG_GETARG_INTERVAL_P(argno), what, USECS_PER_MINUTE, max_days * USECS_PER_DAY);
+}
 
-	if (PG_ARGISNULL(history_arg_period))
-		raise_null_argument("period");
+int64
+minutes_argument(FunctionCallInfo fcinfo, int argno, const char *what)
+{
+	const int64 length = length_argument(fcinfo, argno, what, 1);
 
-	const int64 period = interval_in_range(PG_GETARG_INTERVAL_P(history_arg_period), "period", USECS_PER_MINUTE,
-										   max_history_days * USECS_PER_DAY);
+	if (length % USECS_PER_MINUTE != 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("%s \"%s\" is not a whole number of minutes", what, interval_text(length))));
+	return length / USECS_PER_MINUTE;
+}
 
-	if (until < now - max_history_days * USECS_PER_DAY || until > now + USECS_PER_DAY)
+/* The last moment of the period, which must lie between those. */
+TimestampTz
+until_argument(FunctionCallInfo fcinfo, TimestampTz earliest, TimestampTz latest)
+{
+	if (PG_ARGISNULL(history_arg_until))
+		return GetCurrentTimestamp();
+
+	const TimestampTz until = PG_GETARG_TIMESTAMPTZ(history_arg_until);
+
+	if (until < earliest || until > latest)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("until \"%s\" is out of range", timestamptz_to_str(until)),
 						errhint("Leave it out to end with the present.")));
+	return until - 1;
+}
+
+/* The shortest steps that every series still has at the beginning of the period. */
+int64
+step_for(int64 period, TimestampTz last, TimestampTz now)
+{
 	/* a caller's "now" is a moment old, and the first step begins later than the period */
-	while (tier->kept != 0 && (period > tier->kept || until - period < now - tier->kept - USECS_PER_MINUTE))
-		tier++;
-	call->step = tier->minutes * USECS_PER_MINUTE;
+	for (const auto &step : history_steps)
+		if (period <= step.within && last - period >= now - step.within - USECS_PER_MINUTE)
+			return step.minutes;
+	return 24 * 60;
+}
 
-	const auto count = (Size) ((period + call->step - 1) / call->step);
-
-	call->first = ((until - 1) / call->step + 1 - (int64) count) * call->step;
-	call->steps = {(HistoryRow *) palloc0(sizeof(HistoryRow) * count), count};
+Cell
+seconds_of(int64 time, int64 count)
+{
+	return count == 0 ? Cell(nullptr) : (double) time / (double) count / USECS_PER_SEC;
 }
 
 void
-add_stored(HistoryCall *call, IndexScan *scan, int64 queue_id, int64 series, bool only_added)
+put_throughput(const HistoryCall &call, std::span<const HistoryStep> minutes)
 {
-	const TimestampTz now = GetCurrentTimestamp();
-	HistoryRow standing = {};
-	HistoryRow next = {};
-	const auto fetch = [&] { return index_scan_next(scan) && (next = history_read(scan->slot), true); };
+	HistoryRow sum = {};
+	int32 known = 0;
 
-	if (index_scan_first(scan, {queue_id, series, {key_below, call->first}}, BackwardScanDirection))
-		standing = history_read(scan->slot);
-	index_scan_start(scan, {queue_id, series, {key_from, call->first}});
-
-	bool has_next = fetch();
-
-	call->known_from = Min(call->known_from, standing.minutes != 0 ? DT_NOBEGIN
-											 : has_next			   ? next.key.start_at
-																   : DT_NOEND);
-	for (HistoryRow &total : call->steps)
-	{
-		const TimestampTz start = call->first + (&total - call->steps.data()) * call->step;
-		HistoryRow own = {};
-
-		CHECK_FOR_INTERRUPTS();
-		if (!has_next || next.key.start_at > start)
-			own.amounts[history_backlog] = standing.amounts[history_last_backlog];
-		for (; has_next && next.key.start_at < start + call->step; has_next = fetch())
-			own.add(standing = next);
-		if (const TimestampTz end = Min(start + call->step, now);
-			standing.amounts[history_last_backlog] != 0 && standing.amounts[history_last_oldest] < end)
-			own.amounts[history_age] = Max(own.amounts[history_age], end - standing.amounts[history_last_oldest]);
-		if (only_added)
-			total.amounts[history_added] += own.amounts[history_added];
-		else
+	for (const HistoryStep &minute : minutes)
+		if (minute.is_known)
 		{
-			own.amounts[history_backlog] += total.amounts[history_backlog];
-			total.add(own);
+			sum.add(minute.sum);
+			known++;
 		}
-	}
+
+	const auto count = [&](HistoryAmount what) { return null_if(known == 0, sum.amounts[what]); };
+	const bool has_backlog = known > 0 && call.range.has_backlog;
+
+	put_row(call.fcinfo,
+			{minutes[0].sum.key.start_at, count(history_added), count(history_delivered), count(history_completed),
+			 count(history_failed), count(history_dead), null_if(!has_backlog, sum.amounts[history_backlog]),
+			 seconds_of(sum.amounts[history_age], has_backlog), known});
 }
 
 void
-put_history_step(const HistoryCall *call, TimestampTz start, const int64 *amounts)
+put_history(const HistoryCall &call, const HistoryStep &step)
 {
-	const bool is_known = start + call->step > call->known_from;
-	const bool is_type = call->series < 0;
+	const int64 *amounts = step.sum.amounts;
+	const bool is_type = call.range.series < 0;
+	const bool has_backlog = step.is_known && !is_type && call.range.has_backlog;
 	const auto count = [&](HistoryAmount what, bool applies = true) {
-		return null_if(!is_known || !applies, amounts[what]);
-	};
-	const auto seconds = [&](HistoryAmount what, int64 of) {
-		return of == 0 ? Cell(nullptr) : (double) amounts[what] / (double) of / USECS_PER_SEC;
+		return null_if(!step.is_known || !applies, amounts[what]);
 	};
 
-	put_row(call->fcinfo,
-			{start, count(history_added, !is_type), count(history_delivered, !is_type), count(history_completed),
-			 count(history_failed), count(history_dead), count(history_backlog, !is_type),
-			 seconds(history_age, is_known && !is_type), call->step / USECS_PER_MINUTE,
-			 seconds(history_wait_time, amounts[history_waits]), seconds(history_run_time, amounts[history_runs]),
-			 seconds(history_longest_run, amounts[history_runs] > 0)});
+	put_row(call.fcinfo, {step.sum.key.start_at, count(history_added, !is_type), count(history_delivered, !is_type),
+						  count(history_completed), count(history_failed), count(history_dead),
+						  count(history_backlog, has_backlog), seconds_of(amounts[history_age], has_backlog),
+						  step.sum.minutes, seconds_of(amounts[history_wait_time], amounts[history_waits]),
+						  seconds_of(amounts[history_run_time], amounts[history_runs]),
+						  seconds_of(amounts[history_longest_run], amounts[history_runs] > 0)});
 }
 
 } // namespace
+
+QUEEN_FUNCTION(queen_throughput)
+
+/* queen.throughput(queue, consumer_group, period, step, until, tenant) returns setof record */
+Datum
+queen_throughput(PG_FUNCTION_ARGS)
+{
+	const int64 period = minutes_argument(fcinfo, throughput_arg_period, "period");
+	const int64 step = minutes_argument(fcinfo, throughput_arg_step, "step");
+	HistoryCall call = {fcinfo, statistics_tenant_argument(fcinfo, history_arg_tenant)};
+	const TimestampTz last = until_argument(fcinfo, MIN_TIMESTAMP + 3 * USECS_PER_DAY, END_TIMESTAMP);
+
+	choose_series(&call, false);
+
+	const std::span<HistoryStep> minutes = history_steps_until(&call.range, last, 1, (period + step - 1) / step * step);
+
+	InitMaterializedSRF(fcinfo, 0);
+	for (Size done = 0; done < minutes.size(); done += (Size) step)
+		put_throughput(call, minutes.subspan(done, (Size) step));
+	return (Datum) 0;
+}
 
 QUEEN_FUNCTION(queen_stat_history)
 
@@ -192,23 +239,20 @@ QUEEN_FUNCTION(queen_stat_history)
 Datum
 queen_stat_history(PG_FUNCTION_ARGS)
 {
-	HistoryCall call = {fcinfo, statistics_tenant_argument(fcinfo, history_arg_tenant)};
-	IndexScan scan;
+	HistoryCall call = {fcinfo, statistics_tenant_argument(fcinfo, history_arg_tenant), {.with_types = true}};
 
 	check_no_options(fcinfo);
-	choose_steps(&call);
-	choose_series(&call);
-	history_open(&scan, AccessShareLock);
-	for (const int64 queue_id : call.queue_ids)
-	{
-		add_stored(&call, &scan, queue_id, call.series, false);
-		if (call.series > 0)
-			add_stored(&call, &scan, queue_id, 0, true);
-	}
-	index_scan_close(&scan);
+
+	const TimestampTz now = GetCurrentTimestamp();
+	const int64 period = length_argument(fcinfo, history_arg_period, "period", max_history_days);
+	const TimestampTz last = until_argument(fcinfo, now - max_history_days * USECS_PER_DAY, now + USECS_PER_DAY);
+	const int64 minutes = step_for(period, last, now);
+	const int64 count = (period - 1) / (minutes * USECS_PER_MINUTE) + 1;
+
+	choose_series(&call, has_argument(fcinfo, history_arg_type));
 	InitMaterializedSRF(fcinfo, 0);
-	for (const HistoryRow &step : call.steps)
-		put_history_step(&call, call.first + (&step - call.steps.data()) * call.step, step.amounts);
+	for (const HistoryStep &step : history_steps_until(&call.range, last, minutes, count))
+		put_history(call, step);
 	return (Datum) 0;
 }
 

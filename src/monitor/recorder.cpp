@@ -6,10 +6,10 @@
  */
 #include "monitor/recorder.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "monitor/dismissals.h"
-#include "monitor/history_rows.h"
 #include "monitor/published.h"
 #include "server/processes/agenda.h"
 #include "server/tables/disk_reserve.h"
@@ -31,6 +31,12 @@ constexpr int64 remembered_past = 35 * USECS_PER_DAY;
 /* Rows, in one minute. */
 constexpr int64 max_deleted = 50000;
 
+struct SeriesKey
+{
+	int64 queue_id;
+	int64 series;
+};
+
 /* How the last row of a series ends. Without a new row, that backlog stands. */
 struct SeriesEnd
 {
@@ -42,19 +48,6 @@ struct SeriesEnd
 /* Of all series in the table. They are read again after an error. */
 constinit LocalHash<SeriesEnd, SeriesKey> series_ends = {};
 constinit Oid series_ends_of = InvalidOid;
-
-struct Recording
-{
-	const Sample *sample;
-	IndexScan scan;
-	LocalHash<HistoryRow, HistoryKey> rows;
-
-	HistoryRow *
-	row_of(const SeriesKey &key)
-	{
-		return rows.enter({key.queue_id, key.group, sample->mark.minute * USECS_PER_MINUTE});
-	}
-};
 
 /* A crash or failover has emptied the table of types. */
 void
@@ -85,9 +78,9 @@ read_series_ends(IndexScan *scan, bool lists_types)
 		const SeriesKey key = {last.key.queue_id, last.key.series};
 
 		*series_ends.enter(key) = {key, last.amounts[history_last_backlog], last.amounts[history_last_oldest]};
-		if (lists_types && key.group < 0)
+		if (lists_types && key.series < 0)
 			list_type_again(last);
-		found = index_scan_first(scan, {key.queue_id, {key_below, key.group}}, BackwardScanDirection) ||
+		found = index_scan_first(scan, {key.queue_id, {key_below, key.series}}, BackwardScanDirection) ||
 				index_scan_first(scan, {{key_below, key.queue_id}}, BackwardScanDirection);
 	}
 }
@@ -112,13 +105,13 @@ take_type_minute(TypeStats *stats, void *arg)
 }
 
 void
-learn_pace(IndexScan *scan, const TypeKey &key, int64 series)
+learn_pace(IndexScan *scan, const TypeKey &key)
 {
 	const TimestampTz now = GetCurrentTimestamp();
 	HistoryRow sum = {};
 	int64 longest_run = 0;
 
-	index_scan_start(scan, {key.queue_id, series, {key_from, now - remembered_past}});
+	index_scan_start(scan, {key.queue_id, history_series_of_type(key), {key_from, now - remembered_past}});
 	while (index_scan_next(scan))
 	{
 		const HistoryRow row = history_read(scan->slot);
@@ -137,69 +130,54 @@ learn_pace(IndexScan *scan, const TypeKey &key, int64 series)
 		&past);
 }
 
-Name
-name_of_type(const TypeName &name)
+void
+add_type(Sample *sample, const TypeMinute &type)
 {
-	return name.type[0] != '\0' ? name_from_cstring(name.type) : Name{};
+	const int64 queue_id = type.name.key.queue_id;
+
+	if (type.totals == core::JobTotals{})
+		return;
+
+	HistoryRow *row = sample->row_of(queue_id, history_series_of_type(type.name.key));
+
+	row->type = type.name.type[0] != '\0' ? type.name.type : nullptr;
+	row->add(type.totals);
+	for (const int64 sum_id : {queue_id, history_sum_of_all, history_sum_id(&type.name.tenant)})
+		sample->row_of(sum_id, 0)->add(type.totals);
 }
 
-void
-add_types(Recording *recording, const LocalArray<TypeMinute> &types)
+/* A series gets a row if it has had events, or if its backlog has changed. Returns how many did. */
+int64
+write_rows(Sample *sample, IndexScan *scan, TimestampTz since)
 {
-	for (const TypeMinute &type : types)
-	{
-		if (type.totals == core::JobTotals{})
-			continue;
+	TableWriter writer;
+	int64 written = 0;
 
-		const int64 queue_id = type.name.key.queue_id;
-		HistoryRow *row = recording->row_of({queue_id, history_series_of_type(name_of_type(type.name))});
-
-		row->type = name_of_type(type.name).data;
-		row->amounts[history_completed] = type.totals.completed;
-		row->amounts[history_failed] = type.totals.failed;
-		row->amounts[history_dead] = type.totals.dead;
-		row->add(type.totals);
-		for (const int64 sum_id : {queue_id, sample_sum_id(nullptr), sample_sum_id(&type.name.tenant)})
-			recording->row_of({sum_id, 0})->add(type.totals);
-	}
-}
-
-/* A series gets a row if it has had events, or if its backlog has changed. */
-void
-add_series(Recording *recording)
-{
-	const Sample *sample = recording->sample;
-
-	sample->series.each([&](const Series *series) {
-		const MinuteRecord &record = series->record;
-		const SeriesEnd *end = series_ends.find(series->key);
-
-		for (int i = 0; i < minute_counts; i++)
-			if (record.counts[i] != 0)
-				recording->row_of(series->key)->amounts[i] = record.counts[i];
-		if (record.backlog != 0 && (end == nullptr || end->backlog != record.backlog || end->oldest != record.oldest))
-			(void) recording->row_of(series->key);
-	});
 	series_ends.each([&](const SeriesEnd *end) {
-		const Series *series = sample->series.find(end->key);
-
-		if (sample->mark.has_gauges && end->backlog != 0 && (series == nullptr || series->record.backlog == 0))
-			(void) recording->row_of(end->key);
+		if (end->backlog != 0)
+			(void) sample->row_of(end->key.queue_id, end->key.series);
 	});
-}
+	history_writer_open(&writer, scan);
+	sample->rows.each([&](HistoryRow *row) {
+		SeriesEnd *end = series_ends.enter({row->key.queue_id, row->key.series});
+		int64 *amounts = row->amounts;
 
-void
-set_backlog(const Sample *sample, HistoryRow *row)
-{
-	SeriesEnd *end = series_ends.enter({row->key.queue_id, row->key.series});
-
-	if (const Series *series = sample->series.find(end->key); sample->mark.has_gauges)
-		*end = series != nullptr ? SeriesEnd{end->key, series->record.backlog, series->record.oldest}
-								 : SeriesEnd{end->key};
-	row->amounts[history_backlog] = row->amounts[history_last_backlog] = end->backlog;
-	row->amounts[history_last_oldest] = end->oldest;
-	if (end->backlog != 0 && end->oldest < sample->mark.collected_at)
-		row->amounts[history_age] = sample->mark.collected_at - end->oldest;
+		if (!sample->knows_backlog(row->key.queue_id, row->key.series))
+		{
+			amounts[history_backlog] = amounts[history_last_backlog] = end->backlog;
+			amounts[history_last_oldest] = end->oldest;
+		}
+		if (amounts[history_last_backlog] == end->backlog && amounts[history_last_oldest] == end->oldest &&
+			std::all_of(amounts, amounts + history_longest_run, [](int64 amount) { return amount == 0; }))
+			return;
+		if (written++ == 0)
+			history_write_gap(scan, &writer, since);
+		*end = {end->key, amounts[history_last_backlog], amounts[history_last_oldest]};
+		row->minutes = 1;
+		history_write(scan, &writer, *row);
+	});
+	table_writer_close(&writer);
+	return written;
 }
 
 void
@@ -218,7 +196,7 @@ forget_dropped_queues(IndexScan *scan)
 	for (const SeriesKey &key : uncollected)
 		if (deleted < max_deleted && !queue_find_by_id(key.queue_id, &queue))
 		{
-			for (index_scan_start(scan, {key.queue_id, key.group}); index_scan_next(scan); deleted++)
+			for (index_scan_start(scan, {key.queue_id, key.series}); index_scan_next(scan); deleted++)
 				(void) delete_row_unless_locked(scan->table, &scan->slot->tts_tid, scan->snapshot);
 			series_ends.remove(key);
 		}
@@ -226,72 +204,81 @@ forget_dropped_queues(IndexScan *scan)
 }
 
 void
-record_minute(const Sample &sample, bool is_first)
+record_minute(Sample *sample, TimestampTz since, bool is_first)
 {
-	Recording recording = {&sample};
 	LocalArray<TypeMinute> types = {};
-	TableWriter writer;
-	int64 written = 0;
+	IndexScan scan;
 
-	history_open(&recording.scan, RowExclusiveLock);
-	if (std::exchange(series_ends_of, InvalidOid) != sample.mark.install_id)
-		read_series_ends(&recording.scan, is_first);
-	types.reserve(setting_state_job_types);
-	type_table_change(sample.mark.install_id, take_type_minute, &types);
-	recording.rows.create("queen minute");
-	add_types(&recording, types);
-	add_series(&recording);
-	history_writer_open(&writer, &recording.scan);
-	recording.rows.each([&](HistoryRow *row) {
-		row->minutes = 1;
-		set_backlog(&sample, row);
-		history_write(&recording.scan, &writer, *row);
-		written++;
-	});
-	table_writer_close(&writer);
-	index_scan_close(&recording.scan);
+	history_open(&scan, RowExclusiveLock);
+	if (std::exchange(series_ends_of, InvalidOid) != own_install_id())
+		read_series_ends(&scan, is_first);
+	if (sample->has_counts)
+	{
+		types.reserve(setting_state_job_types);
+		type_table_change(own_install_id(), take_type_minute, &types);
+	}
+	for (const TypeMinute &type : types)
+		add_type(sample, type);
+
+	const int64 written = write_rows(sample, &scan, since);
+
+	index_scan_close(&scan);
 	CommandCounterIncrement();
-	history_open(&recording.scan, RowExclusiveLock);
+	history_open(&scan, RowExclusiveLock);
 	for (const TypeMinute &type : types)
 		if (type.wants_past)
-			learn_pace(&recording.scan, type.name.key, history_series_of_type(name_of_type(type.name)));
-	forget_dropped_queues(&recording.scan);
-	index_scan_close(&recording.scan);
-	/* Each row moves or goes four times. A database without traffic writes nothing, and so keeps its old rows. */
+			learn_pace(&scan, type.name.key);
+	forget_dropped_queues(&scan);
+	index_scan_close(&scan);
+	/* Each row moves or goes up to four times. A database without traffic writes nothing, and so keeps its old rows. */
 	if (written > 0)
 		history_coarsen(5 * written + 2000, GetCurrentTimestamp());
-	series_ends_of = sample.mark.install_id;
+	series_ends_of = own_install_id();
+}
+
+/* A subscriber gets the publisher's rows, and the last of a disk is for the consumers. */
+bool
+may_write()
+{
+	return !tables_are_subscribed() && !disk_space(InvalidOid).is_low();
 }
 
 } // namespace
 
-void
-history_record(const Sample &sample, bool is_first)
+bool
+history_is_kept()
+{
+	return setting_history_days > 0 && may_write();
+}
+
+bool
+history_record(Sample sample, TimestampTz since, bool is_first)
 {
 	static constinit bool has_failed = false;
 
-	/* a subscriber gets the publisher's rows, and the last of a disk is for the consumers */
-	const bool may_write = !tables_are_subscribed() && !disk_space(InvalidOid).is_low();
+	if (since != 0 || may_write())
+	{
+		const ErrorData *error = try_without_waiting([&] {
+			dismissals_forget_dropped();
+			if (since != 0)
+				return record_minute(&sample, since, is_first);
+			series_ends_of = InvalidOid;
+			if (setting_history_days == 0)
+				history_coarsen(max_deleted, GetCurrentTimestamp());
+		});
 
-	/* or the next minute that is recorded would get all of it */
-	if (!may_write || setting_history_days == 0)
-		type_table_change(
-			sample.mark.install_id, [](TypeStats *stats, void *) { stats->figures.unrecorded = {}; }, nullptr);
-	if (!may_write)
-		return;
-
-	const ErrorData *error = try_without_waiting([&] {
-		dismissals_forget_dropped();
-		if (setting_history_days > 0)
-			return record_minute(sample, is_first);
-		series_ends_of = InvalidOid;
-		history_coarsen(max_deleted, GetCurrentTimestamp());
-	});
-
-	if (error != nullptr && !has_failed)
-		ereport(LOG, (errcode(error->sqlerrcode), errmsg("queen: could not record the history: %s", error->message)));
-	has_failed = error != nullptr;
-	agenda_excuse_writes();
+		if (error != nullptr && !has_failed)
+			ereport(LOG,
+					(errcode(error->sqlerrcode), errmsg("queen: could not record the history: %s", error->message)));
+		has_failed = error != nullptr;
+		agenda_excuse_writes();
+	}
+	if (since != 0 && !has_failed)
+		return true;
+	/* The queues' counts are lost, so those of their types go too. */
+	type_table_change(
+		own_install_id(), [](TypeStats *stats, void *) { stats->figures.unrecorded = {}; }, nullptr);
+	return false;
 }
 
 } // namespace queen

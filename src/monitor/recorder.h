@@ -9,11 +9,15 @@
 namespace queen
 {
 
+/* Not if it is turned off, on a subscriber, or on a full disk. */
+bool history_is_kept();
+
 /*
- * Record a full sample, and take the types' unrecorded figures. is_first: since the server started. Waits for no lock,
- * and only logs an error, which costs that minute.
+ * Record a sample of all series, with the types' unrecorded figures. `since` is that of the Watch; with 0, those are only
+ * discarded. is_first: since the server started. Waits for no lock, and only logs an error. Returns false if the minute
+ * is lost.
  */
-void history_record(const Sample &sample, bool is_first);
+bool history_record(Sample sample, TimestampTz since, bool is_first);
 
 } // namespace queen
 

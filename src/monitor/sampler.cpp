@@ -1,7 +1,7 @@
 /*
  * sampler.cpp: a sample at the end of each minute. See sampler.h; README.md says what is known when.
  *
- * Raises. Locks: AccessShareLock on the queues and groups; those of published.cpp, minutes.cpp and queue/event_counts.cpp. The
+ * Raises. Locks: AccessShareLock on the queues and groups; those of published.cpp and queue/event_counts.cpp. The
  * keeper takes samples; backends gather one for the current minute.
  */
 #include "monitor/sampler.h"
@@ -22,38 +22,11 @@ namespace queen
 namespace
 {
 
-constexpr Event sampled_events[minute_counts] = {Event::added, Event::delivered, Event::completed, Event::rejected,
-												 Event::dead};
-
-constexpr int64 sum_of_all = PG_INT64_MIN;
+/* In the order of HistoryAmount. */
+constexpr Event sampled_events[] = {Event::added, Event::delivered, Event::completed, Event::rejected, Event::dead};
 
 /* The events of a longer time are those of no single minute, and an older collection does not describe one. */
 constexpr int64 longest_minute = 90 * USECS_PER_SEC;
-
-/* A full sample comes at least this often, and whenever it adds no more than a quarter to what was written since. */
-constexpr int64 full_every = 60;
-constexpr int64 full_share = 4;
-
-/* The backlogs that the ring shows after this keeper's last sample. */
-struct Written
-{
-	Oid install_id; /* invalid: they are unknown, so the next sample must be full */
-	LocalHash<Series, SeriesKey> backlogs;
-	int64 samples; /* since the last full one */
-	int64 records;
-};
-
-constinit Written written = {};
-
-MinuteRecord *
-record_of(Sample *sample, int64 queue_id, uint32 group)
-{
-	MinuteRecord *record = &sample->series.enter({queue_id, group})->record;
-
-	record->queue_id = queue_id;
-	record->group = group;
-	return record;
-}
 
 /* The sum to which a queue belongs, beside that of all. */
 struct Member
@@ -66,24 +39,18 @@ struct Gathering
 {
 	Sample *sample;
 	SampleScope scope;
-	MinuteRecord *sum;						   /* if the scope is a sum */
+	HistoryRow *sum;						   /* if the scope is a sum */
 	LocalArray<Member> members;				   /* the collected queues by id, if the scope needs their tenants */
 	LocalArray<core::EventCounts> uncollected; /* counts of other queues */
 
 	bool
-	wants_counts() const
-	{
-		return sample->mark.has_counts || scope.spans_gaps;
-	}
-
-	bool
 	needs_tenants() const
 	{
-		return scope.queue_id <= 0 && scope.queue_id != sum_of_all;
+		return scope.queue_id <= 0 && scope.queue_id != history_sum_of_all;
 	}
 };
 
-/* Call add(record) for the series in the scope that include a queue. */
+/* Call add(row) for the series in the scope that include a queue. */
 template <typename Add>
 void
 each_series(Gathering *gathering, const Member &member, Add add)
@@ -92,59 +59,66 @@ each_series(Gathering *gathering, const Member &member, Add add)
 
 	if (gathering->sum != nullptr)
 	{
-		if (wanted == sum_of_all || wanted == member.sum_id)
+		if (wanted == history_sum_of_all || wanted == member.sum_id)
 			add(gathering->sum);
 		return;
 	}
-	add(record_of(gathering->sample, member.queue_id, 0));
+	add(gathering->sample->row_of(member.queue_id, 0));
 	if (wanted != 0)
 		return;
-	add(record_of(gathering->sample, sum_of_all, 0));
+	add(gathering->sample->row_of(history_sum_of_all, 0));
 	if (member.sum_id != 0)
-		add(record_of(gathering->sample, member.sum_id, 0));
+		add(gathering->sample->row_of(member.sum_id, 0));
 }
 
 void
-add_backlog(MinuteRecord *record, const Gauges &gauges)
+add_backlog(HistoryRow *row, const Gauges &gauges, TimestampTz collected_at)
 {
-	record->oldest = record->backlog == 0 ? gauges.oldest_waiting() : Min(record->oldest, gauges.oldest_waiting());
-	record->backlog += gauges.ready + gauges.blocked;
+	int64 *amounts = row->amounts;
+
+	if (amounts[history_backlog] == 0 || gauges.oldest_waiting() < amounts[history_last_oldest])
+		amounts[history_last_oldest] = gauges.oldest_waiting();
+	if (amounts[history_last_oldest] < collected_at)
+		amounts[history_age] = collected_at - amounts[history_last_oldest];
+	amounts[history_last_backlog] = amounts[history_backlog] += gauges.ready + gauges.blocked;
 }
 
 void
 gather_queue(Gathering *gathering, const PublishedRows &rows, const QueueState &queue, int64 sum_id)
 {
-	if (!gathering->sample->mark.has_gauges || queue.total.ready + queue.total.blocked == 0)
+	Sample *sample = gathering->sample;
+	/* after a sleep, the collection is far younger than the minute */
+	const TimestampTz at = Min(rows.now, sample->minute + longest_minute);
+
+	if (!sample->has_gauges || queue.total.ready + queue.total.blocked == 0)
 		return;
-	each_series(gathering, {queue.queue_id, sum_id}, [&](MinuteRecord *record) { add_backlog(record, queue.total); });
+	each_series(gathering, {queue.queue_id, sum_id}, [&](HistoryRow *row) { add_backlog(row, queue.total, at); });
 	for (int i = queue.first_group; gathering->scope.with_groups && i < rows.end_of_groups(queue); i++)
 		if (const GroupState &group = rows.group(i); group.gauges.ready + group.gauges.blocked != 0)
-			add_backlog(record_of(gathering->sample, queue.queue_id, sample_group_hash(name_from_cstring(group.name))),
-						group.gauges);
+			add_backlog(sample->row_of(queue.queue_id, history_series_of_group(name_from_cstring(group.name))),
+						group.gauges, at);
 }
 
+/* `as_of` is by monotonic_now(). */
 void
-gather_gauges(Gathering *gathering)
+gather_gauges(Gathering *gathering, int64 as_of)
 {
-	MinuteMark *mark = &gathering->sample->mark;
+	Sample *sample = gathering->sample;
+	const Oid install_id = own_install_id();
 	const pg_uuid_t *tenant = nullptr;
 	int64 sum_id = 0;
 	CollectorRecord collector;
 
-	(void) published_record(mark->install_id, &collector);
+	(void) published_record(install_id, &collector);
 
-	PublishedRows rows = published_open(mark->install_id);
+	PublishedRows rows = published_open(install_id);
 
-	if (collector.collected_at != 0 && mark->sampled - collector.collected <= longest_minute)
-	{
-		mark->has_gauges = mark->is_full = true;
-		mark->has_groups = collector.left_out_groups == 0;
-		mark->collected_at = rows.now;
-		if (collector.left_out_queues == 0)
-			mark->last_queue = PG_INT64_MAX;
-		else if (rows.queue_count > 0)
-			mark->last_queue = rows.queue(rows.queue_count - 1).queue_id;
-	}
+	sample->has_gauges = collector.collected_at != 0 && as_of - collector.collected <= longest_minute;
+	sample->has_groups = collector.left_out_groups == 0;
+	if (collector.left_out_queues == 0)
+		sample->last_queue = PG_INT64_MAX;
+	else if (rows.queue_count > 0)
+		sample->last_queue = rows.queue(rows.queue_count - 1).queue_id;
 	if (gathering->needs_tenants())
 		gathering->members.reserve(rows.queue_count);
 	if (gathering->scope.queue_id <= 0)
@@ -152,7 +126,7 @@ gather_gauges(Gathering *gathering)
 			if (gathering->needs_tenants())
 			{
 				if (tenant == nullptr || memcmp(tenant, &queue.tenant, UUID_LEN) != 0)
-					sum_id = sample_sum_id(tenant = &queue.tenant);
+					sum_id = history_sum_id(tenant = &queue.tenant);
 				gathering->members.append({queue.queue_id, sum_id});
 			}
 			gather_queue(gathering, rows, queue, sum_id);
@@ -163,18 +137,16 @@ gather_gauges(Gathering *gathering)
 }
 
 void
-add_counts(MinuteRecord *record, const core::EventCounts &counts)
+add_counts(HistoryRow *row, const core::EventCounts &counts)
 {
-	for (int i = 0; i < minute_counts; i++)
-		record->counts[i] += counts.unsampled[(int) sampled_events[i]];
+	for (Size i = 0; i < lengthof(sampled_events); i++)
+		row->amounts[i] += counts.unsampled[(int) sampled_events[i]];
 }
 
 void
 add_queue_counts(Gathering *gathering, const core::EventCounts &counts, int64 sum_id)
 {
-	if (gathering->wants_counts())
-		each_series(gathering, {counts.object.queue_id, sum_id},
-					[&](MinuteRecord *record) { add_counts(record, counts); });
+	each_series(gathering, {counts.object.queue_id, sum_id}, [&](HistoryRow *row) { add_counts(row, counts); });
 }
 
 /* Runs under a lock, so it leaves the counts that need a table for later. */
@@ -213,12 +185,12 @@ gather_counts(Gathering *gathering)
 	const auto gather_one = [&](EventScope kind, int64 id) {
 		core::EventCounts counts;
 
-		if (event_counts_find({MyDatabaseId, sample->mark.install_id, kind, scope.queue_id, id}, &counts))
+		if (event_counts_find({MyDatabaseId, own_install_id(), kind, scope.queue_id, id}, &counts))
 			gather_object(counts, gathering);
 	};
 
 	if (scope.queue_id <= 0)
-		event_counts_each(sample->mark.install_id, gather_object, gathering);
+		event_counts_each(own_install_id(), gather_object, gathering);
 	else
 	{
 		gather_one(EventScope::log, 0);
@@ -233,85 +205,72 @@ gather_counts(Gathering *gathering)
 		QueueRow queue;
 
 		if (counts.object.scope != EventScope::group)
-			add_queue_counts(gathering, counts, queue_find_by_id(queue_id, &queue) ? sample_sum_id(&queue.tenant) : 0);
-		else if (!group_find_by_id(counts.object.id, &group))
+			add_queue_counts(gathering, counts, queue_find_by_id(queue_id, &queue) ? history_sum_id(&queue.tenant) : 0);
+		else if (group_find_by_id(counts.object.id, &group))
+			add_counts(sample->row_of(queue_id, history_series_of_group(name_from_cstring(group.name))), counts);
+		else
 			continue;
-		else if (gathering->wants_counts())
-			add_counts(record_of(sample, queue_id, sample_group_hash(name_from_cstring(group.name))), counts);
 		sample->counted.append(counts);
 	}
 }
 
-bool
-has_changed(const Series *series, bool has_gauges)
+/* ---- the keeper's watch ---- */
+
+Watch
+last_watch()
 {
-	const Series *before = written.backlogs.find(series->key);
-	const MinuteRecord &record = series->record;
+	const Agenda *agenda = agenda_here();
 
-	for (uint32 count : record.counts)
-		if (count != 0)
-			return true;
-	return has_gauges &&
-		   (before == nullptr || before->record.backlog != record.backlog || before->record.oldest != record.oldest);
-}
-
-/* The records to store. Leaves out the backlogs that have not changed, unless a full sample is due. */
-LocalArray<MinuteRecord>
-choose_records(Sample *sample)
-{
-	MinuteMark *mark = &sample->mark;
-	LocalArray<MinuteRecord> changed = {};
-	LocalArray<MinuteRecord> standing = {};
-
-	sample->series.each([&](const Series *series) {
-		(has_changed(series, mark->has_gauges) ? changed : standing).append(series->record);
-	});
-	written.samples++;
-	written.records += changed.count;
-	if (!mark->has_gauges)
-		return changed;
-	mark->is_full = written.install_id != mark->install_id || written.samples >= full_every ||
-					standing.count * full_share <= written.records;
-	if (mark->is_full)
-	{
-		written.samples = written.records = 0;
-		for (const MinuteRecord &record : standing)
-			changed.append(record);
-	}
-	else
-		written.backlogs.each([&](const Series *before) {
-			if (sample->series.find(before->key) == nullptr)
-				changed.append({before->record.queue_id, before->record.group});
-		});
-	/* in case of an error before the sample is stored */
-	written.install_id = InvalidOid;
-	written.backlogs.destroy();
-	written.backlogs.create("queen sampled backlogs", TopMemoryContext);
-	sample->series.each([](const Series *series) {
-		if (series->record.backlog != 0)
-			*written.backlogs.enter(series->key) = *series;
-	});
-	return changed;
+	if (agenda == nullptr || agenda->watched_install != own_install_id())
+		return {};
+	return {agenda->watched_since, agenda->open_minute, agenda->sampled};
 }
 
 void
-mark_sampled(void *sample)
+set_watch(const Watch &watch)
 {
-	for (const core::EventCounts &counts : ((const Sample *) sample)->counted)
-		event_counts_mark_sampled(counts);
+	Agenda *agenda = agenda_here();
+
+	agenda->watched_since = watch.since;
+	agenda->open_minute = watch.minute;
+	agenda->sampled = watch.sampled;
+	agenda->watched_install = own_install_id();
 }
 
-/* Has the database slept from the last sample into another minute, with no event to count? */
-bool
-has_slept(const MinuteMark &last, TimestampTz quiet_until)
+/* If the database has slept into another minute with no event to count, the minute in which that sleep ended. */
+Watch
+after_sleep(const Watch &watch)
 {
-	return last.sampled != 0 && minute_of(quiet_until) > last.next_minute &&
-		   agenda_here()->quiet_minute == last.next_minute;
+	const TimestampTz until = agenda_quiet_until();
+
+	if (watch.since == 0 || until < watch.minute + USECS_PER_MINUTE || agenda_here()->quiet_minute != watch.minute)
+		return watch;
+	return {watch.since, start_of_step(until, 1), monotonic_time(until)};
+}
+
+/* Open the next minute. If the last one was not recorded, or others were skipped, the watch begins anew. */
+void
+record_sample(const Sample &sample, const Watch &last, Watch next, bool is_late)
+{
+	const bool is_first = last.sampled == 0;
+	const TimestampTz since = is_first ? next.minute : last.since;
+	const bool is_kept = history_is_kept();
+
+	/* Until the commit, the counts are neither in memory nor in the table, so readers wait for it. */
+	if (is_kept && sample.counted.count > 0)
+		agenda_here()->recording = GetTopTransactionId();
+
+	const bool is_recorded = history_record(sample, is_kept ? since : 0, is_first);
+
+	for (const core::EventCounts &counts : sample.counted)
+		event_counts_mark_sampled(counts);
+	next.since = !is_kept ? 0 : is_recorded && !is_late ? Min(since, next.minute) : next.minute;
+	set_watch(next);
 }
 
 /* The database may sleep through the end of a minute only if there is nothing to count for it. */
 void
-foresee_sample(int64 minute)
+foresee_sample(TimestampTz minute)
 {
 	const auto note = [](const core::EventCounts &counts, void *any) {
 		for (Event event : sampled_events)
@@ -321,81 +280,36 @@ foresee_sample(int64 minute)
 
 	if (!has_events)
 		event_counts_each(own_install_id(), note, &has_events);
-	agenda_here()->quiet_minute = has_events ? 0 : (int32) minute;
+	agenda_here()->quiet_minute = has_events ? 0 : minute;
 	if (has_events)
-		agenda_foresee(Chore::statistics, (minute + 1) * USECS_PER_MINUTE);
-}
-
-void
-take_sample(const MinuteMark &last)
-{
-	Sample sample = sample_gather(last, {0, 0, true, last.sampled != 0});
-	MinuteMark *mark = &sample.mark;
-
-	if (!mark->is_quiet)
-		history_record(sample, last.sampled == 0);
-	if (!mark->has_counts)
-		sample.series.each([](Series *series) { std::ranges::fill(series->record.counts, 0); });
-
-	LocalArray<MinuteRecord> records = choose_records(&sample);
-
-	records.sort_by(&MinuteRecord::queue_id);
-	/* the first sample only opens a minute, which keeps what happened while the keeper was starting */
-	if (last.sampled == 0)
-	{
-		int count = 0;
-
-		for (const core::EventCounts &counts : sample.counted)
-			if (minute_of(counts.since) < mark->next_minute)
-				sample.counted.items[count++] = counts;
-		sample.counted.count = count;
-	}
-	if (records.count > minutes_room())
-	{
-		mark->has_counts = mark->has_gauges = mark->is_full = false;
-		written.install_id = InvalidOid;
-	}
-	else
-		mark->records = (uint32) records.count;
-	minutes_append(*mark, records.items, mark_sampled, &sample);
-	if (mark->has_gauges)
-		written.install_id = mark->install_id;
+		agenda_foresee(Chore::statistics, minute + USECS_PER_MINUTE);
 }
 
 } // namespace
 
-uint32
-sample_group_hash(Name name)
+bool
+Watch::is_late(TimestampTz now) const
 {
-	return Max(hash_bytes((const unsigned char *) name.data, name.size), (uint32) 1);
+	return monotonic_now() - sampled > longest_minute || now >= minute + 2 * USECS_PER_MINUTE;
 }
 
-int64
-sample_sum_id(const pg_uuid_t *tenant)
+Watch
+sample_watch()
 {
-	return tenant == nullptr ? sum_of_all : (int64) hash_bytes_extended(tenant->data, UUID_LEN, 0) | PG_INT64_MIN | 1;
+	return after_sleep(last_watch());
 }
 
 Sample
-sample_gather(const MinuteMark &last, const SampleScope &scope)
+sample_gather(TimestampTz minute, const SampleScope &scope)
 {
-	Sample sample = {{MyDatabaseId, own_install_id()}};
-	MinuteMark *mark = &sample.mark;
-	const TimestampTz quiet_until = agenda_quiet_until();
+	Sample sample = {minute, true};
 
-	mark->is_quiet = has_slept(last, quiet_until);
-	mark->sampled = mark->is_quiet ? monotonic_time(quiet_until) : monotonic_now();
-	mark->next_minute = (int32) minute_of(mark->is_quiet ? quiet_until : GetCurrentTimestamp());
-	mark->has_counts = mark->is_quiet || (last.sampled != 0 && mark->sampled - last.sampled <= longest_minute);
-	/* after a gap, the collection describes the present */
-	mark->minute = mark->has_counts ? last.next_minute : mark->next_minute;
-	sample.series.create("queen sample");
+	sample.rows.create("queen sample");
 
-	Gathering gathering = {&sample, scope, scope.queue_id < 0 ? record_of(&sample, scope.queue_id, 0) : nullptr};
+	Gathering gathering = {&sample, scope, scope.queue_id < 0 ? sample.row_of(scope.queue_id, 0) : nullptr};
 
-	gather_gauges(&gathering);
-	if (!mark->is_quiet)
-		gather_counts(&gathering);
+	gather_gauges(&gathering, monotonic_now());
+	gather_counts(&gathering);
 	return sample;
 }
 
@@ -403,28 +317,43 @@ void
 sample_quiet_minutes()
 {
 	static constinit bool is_done = false;
+	const Watch last = last_watch();
+	const Watch woken = after_sleep(last);
 
-	if (is_done || minutes_room() < 0)
-		return;
-	if (const MinuteMark last = minutes_last(own_install_id()); has_slept(last, agenda_quiet_until()))
-		take_sample(last);
+	/* the backlogs may have changed without an event, just before the sleep */
+	if (!is_done && woken.minute != last.minute)
+	{
+		Sample sample = {last.minute};
+		Gathering gathering = {&sample, {.with_groups = true}};
+
+		sample.rows.create("queen sample");
+		gather_gauges(&gathering, woken.sampled);
+		record_sample(sample, last, woken, false);
+	}
 	is_done = true;
 }
 
 int64
 sample_minute()
 {
-	if (setting_collect_interval == 0 || minutes_room() < 0)
+	agenda_here()->recording = InvalidTransactionId;
+	if (setting_collect_interval == 0)
+	{
+		set_watch({.sampled = monotonic_now()});
 		return -1;
+	}
 	sample_quiet_minutes();
 
-	const MinuteMark last = minutes_last(own_install_id());
-	const int64 minute = minute_of(GetCurrentTimestamp());
+	const Watch last = last_watch();
+	const TimestampTz now = GetCurrentTimestamp();
+	const Watch next = {0, start_of_step(now, 1), monotonic_now()};
+	const bool is_late = last.is_late(now);
 
-	if (last.sampled == 0 || last.next_minute != minute || monotonic_now() - last.sampled > longest_minute)
-		take_sample(last);
-	foresee_sample(minute);
-	return Min(Max((minute + 1) * USECS_PER_MINUTE - GetCurrentTimestamp(), 0), USECS_PER_MINUTE);
+	if (last.minute != next.minute || is_late)
+		record_sample(sample_gather(last.since != 0 ? last.minute : next.minute, {.with_groups = true}), last, next,
+					  is_late);
+	foresee_sample(next.minute);
+	return std::clamp<int64>(next.minute + USECS_PER_MINUTE - GetCurrentTimestamp(), 0, USECS_PER_MINUTE);
 }
 
 } // namespace queen

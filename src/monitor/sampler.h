@@ -1,45 +1,60 @@
 /*
- * sampler.h: turning the event counts and the published collection into the samples of minutes.h. All of these raise.
+ * sampler.h: turning the event counts and the published collection into rows of the history. All of these raise.
  */
 #ifndef QUEEN_MONITOR_SAMPLER_H
 #define QUEEN_MONITOR_SAMPLER_H
 
 #include "core/event_counts.h"
-#include "monitor/minutes.h"
+#include "monitor/history_rows.h"
 #include "server/calls/errors.h"
 #include "server/memory/containers.h"
 
 namespace queen
 {
 
-/* The keeper's call: take a sample if a minute has ended. Returns the microseconds until the next, or -1 for never. */
+/* The keeper's call: record a sample if a minute has ended. Returns the microseconds until the next, or -1 for never. */
 int64 sample_minute();
 
-/* The keeper's call before its first collection: take a sample of the minutes in which the database has slept. */
+/* The keeper's call before its first collection: close the minutes in which the database has slept. */
 void sample_quiet_minutes();
 
-struct SeriesKey
+/* How far the keeper has got. Minutes are given by their start. */
+struct Watch
 {
-	int64 queue_id;
-	int64 group;
+	TimestampTz since;	/* no minute has been lost from then on; 0: the history is not being recorded */
+	TimestampTz minute; /* the open one, which gets the events that no sample has yet */
+	int64 sampled;		/* when that was opened, by monotonic_now(); 0: never */
+
+	/* Has the keeper missed the end of a later minute too? Then nobody knows when the events were. */
+	bool is_late(TimestampTz now) const;
 };
 
-struct Series
-{
-	SeriesKey key;
-	MinuteRecord record;
-};
+/* For readers: a sleeping database has had no events, so its open minute moves on. */
+Watch sample_watch();
 
-/* A full sample of the time since the last one. */
+/* The rows of a minute, with its events so far and the present backlogs. */
 struct Sample
 {
-	MinuteMark mark;
-	LocalHash<Series, SeriesKey> series;
+	TimestampTz minute;
+	bool has_counts;
+	bool has_gauges;
+	bool has_groups;  /* the collection left none out */
+	int64 last_queue; /* it left out those with a greater id */
+	LocalHash<HistoryRow, HistoryKey> rows;
 	LocalArray<core::EventCounts> counted; /* the event counts that went into it */
-};
 
-/* The queue_id of the series that adds up a tenant's queues, or with null all queues. */
-int64 sample_sum_id(const pg_uuid_t *tenant);
+	HistoryRow *
+	row_of(int64 queue_id, int64 series)
+	{
+		return rows.enter({queue_id, series, minute});
+	}
+
+	bool
+	knows_backlog(int64 queue_id, int64 series) const
+	{
+		return has_gauges && queue_id <= last_queue && (series <= 0 || has_groups);
+	}
+};
 
 /* The series that a sample needs. */
 struct SampleScope
@@ -47,21 +62,9 @@ struct SampleScope
 	int64 queue_id; /* or that of a sum; 0: all series */
 	int64 group_id; /* of that queue */
 	bool with_groups;
-	bool spans_gaps; /* it has the counts even if they are not those of a single minute */
 };
 
-/* What a sample would be now, given this database's last mark. If it is_quiet, another follows it. */
-Sample sample_gather(const MinuteMark &last, const SampleScope &scope);
-
-/* For MinuteRecord.group. */
-uint32 sample_group_hash(Name name);
-
-/* Rounds down, also before the epoch. */
-inline int64
-minute_of(TimestampTz at)
-{
-	return at / USECS_PER_MINUTE - (at % USECS_PER_MINUTE < 0);
-}
+Sample sample_gather(TimestampTz minute, const SampleScope &scope);
 
 } // namespace queen
 

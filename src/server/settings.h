@@ -45,7 +45,6 @@ extern int setting_state_consumers;
 extern int setting_state_groups;
 extern int setting_state_job_types;
 extern int setting_state_queues;
-extern int setting_throughput_size; /* kB */
 extern int setting_timer_batch;
 extern bool setting_timers;
 extern int setting_wait_poll_interval; /* ms */

@@ -18,7 +18,6 @@ int setting_state_consumers;
 int setting_state_groups;
 int setting_state_job_types;
 int setting_state_queues;
-int setting_throughput_size;
 
 namespace
 {
@@ -117,16 +116,6 @@ constexpr SizeSetting sizes[] = {
 	 .summary = "Sets the number of queues with statistics, of all databases.",
 	 .detail =
 		 "Each takes about 1,700 bytes. -1 means 10000, of which a small server allocates most only when needed."},
-	{.name = "queen.throughput_size",
-	 .variable = &setting_throughput_size,
-	 .unit = GUC_UNIT_KB,
-	 .most = 16 * gigabyte,
-	 .small = 2 * megabyte,
-	 .large = 32 * megabyte,
-	 .grows = true,
-	 .summary = "Sets the memory for the history that queen.throughput() shows, of all databases.",
-	 .detail = "A queue or group takes 48 bytes for each minute in which it changes. 0 disables the history. -1 means "
-			   "32 MB, of which a small server keeps the older part in a file."},
 };
 
 /* Fixed at the start: a reload checks values that it does not apply, and a crash lays out the memory again. */

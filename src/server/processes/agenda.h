@@ -77,8 +77,13 @@ struct Agenda
 	std::atomic<core::Micros> damage_met_at;
 
 	/* for src/monitor */
-	std::atomic<TimestampTz> quiet_until; /* the last collection stays true until then */
-	std::atomic<int32> quiet_minute;	  /* the open minute of the throughput, if it has no events; else 0 */
+	std::atomic<TimestampTz> quiet_until;  /* the last collection stays true until then */
+	std::atomic<TimestampTz> quiet_minute; /* the open minute, if it has no events; else 0 */
+	std::atomic<Oid> watched_install;	   /* the next three are the Watch of these tables: see sampler.h */
+	std::atomic<TimestampTz> watched_since;
+	std::atomic<TimestampTz> open_minute;
+	std::atomic<core::Micros> sampled;
+	std::atomic<TransactionId> recording; /* the keeper's transaction that moves counts into the history */
 };
 
 /* Called once by _PG_init. */
