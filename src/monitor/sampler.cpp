@@ -243,7 +243,7 @@ after_sleep(const Watch &watch)
 {
 	const TimestampTz until = agenda_quiet_until();
 
-	if (watch.since == 0 || until < watch.minute + USECS_PER_MINUTE || agenda_here()->quiet_minute != watch.minute)
+	if (watch.minute == 0 || until < watch.minute + USECS_PER_MINUTE || agenda_here()->quiet_minute != watch.minute)
 		return watch;
 	return {watch.since, start_of_step(until, 1), monotonic_time(until)};
 }
@@ -253,7 +253,8 @@ void
 record_sample(const Sample &sample, const Watch &last, Watch next, bool is_late)
 {
 	const bool is_first = last.sampled == 0;
-	const TimestampTz since = is_first ? next.minute : last.since;
+	/* While no statistics are collected, no minute is open, so the counts that have piled up are dropped. */
+	const TimestampTz since = is_first ? next.minute : last.since != 0 ? last.since : last.minute;
 	const bool is_kept = history_is_kept();
 
 	/* Until the commit, the counts are neither in memory nor in the table, so readers wait for it. */
@@ -349,8 +350,8 @@ sample_minute()
 	const Watch next = {0, start_of_step(now, 1), monotonic_now()};
 	const bool is_late = last.is_late(now);
 
-	if (last.minute != next.minute || is_late)
-		record_sample(sample_gather(last.since != 0 ? last.minute : next.minute, {.with_groups = true}), last, next,
+	if (last.minute != next.minute || is_late || (last.since == 0 && history_is_kept()))
+		record_sample(sample_gather(last.minute != 0 ? last.minute : next.minute, {.with_groups = true}), last, next,
 					  is_late);
 	foresee_sample(next.minute);
 	return std::clamp<int64>(next.minute + USECS_PER_MINUTE - GetCurrentTimestamp(), 0, USECS_PER_MINUTE);

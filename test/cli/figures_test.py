@@ -43,8 +43,6 @@ def restarted(db, setting=None, standby=False):
     server.stop()
     if standby:
         signal.touch()
-        # as a primary, it has saved some history if a minute ended meanwhile
-        (signal.parent / "pg_stat/queen_throughput.stat").unlink(missing_ok=True)
     server.start()
     try:
         yield

@@ -14,7 +14,7 @@ use Test::More;
 turn_off(qw(sleep));    # it counts the runs of one keeper
 turn_off(qw(collector));    # the test runs it by hand
 
-my $node = with_clock(sub { new_node('throughput', settings => "autovacuum = off\nwal_level = minimal\nmax_wal_senders = 0\nqueen.throughput_size = 16kB\n" . clock_settings()) });
+my $node = with_clock(sub { new_node('throughput', settings => "autovacuum = off\nwal_level = minimal\nmax_wal_senders = 0\n" . clock_settings()) });
 my $sql = sub { return $node->safe_psql('postgres', $_[0], extra_params => [ defined $_[1] ? ('-U', $_[1]) : () ]) };
 my $other = '00000000-0000-0000-0000-000000000001';
 
@@ -71,7 +71,7 @@ minute_passes();
 is($sql->('SELECT pg_current_wal_insert_lsn()'), $wal, 'a minute with a standing backlog writes no WAL');
 my $all = q{CASE WHEN minutes > 0 THEN concat_ws('/', added, delivered, completed, failed, dead, backlog) END};
 is(column($all, 5, q{'jobs'}), '- 10/0/0/0/0/10 0/6/3/3/1/4 0/0/0/0/0/4 0/0/0/0/0/4', 'each minute has its own counts, whether or not they were reset');
-is(column('round(oldest_age)', 4, q{'jobs'}), '0 60 120 180', 'a standing backlog ages');
+is(column('round(oldest_age)', 4, q{'jobs'}), '0 60 170 180', 'a standing backlog ages');
 is(column($all, 4, q{'log', 'g'}), '7/0/0/0/0/7 0/4/4/0/0/3 0/0/0/0/0/3 0/0/0/0/0/3', 'a group has its own history');
 is(column($all, 6, q{NULL, step => '3 min'}), '17/0/0/0/0/17 0/10/7/3/1/11', 'steps and queues are added up');
 is(column('minutes', 5, q{'jobs', step => '3 min'}), '1 3', 'a period is rounded up to whole steps');
@@ -114,7 +114,7 @@ minute_passes();
 enqueue('jobs', 5);
 advance_clock(180);
 wake();
-is(column('added', 5, q{'jobs'}), '10 - - - 0', 'what happened while the keeper was held up goes to no minute');
+is(column('added', 5, q{'jobs'}), '10 5 - - 0', 'what happened while the keeper was held up goes to the open minute, and the others are unknown');
 enqueue('jobs', 1);
 set_clock(180);
 wake();
@@ -124,7 +124,7 @@ set_clock(0);
 wake();
 enqueue('jobs', 3);
 minute_passes();
-is(column('added', 2, q{'jobs'}), '3 0', 'a minute that comes twice is not added up');
+is(column('added', 2, q{'jobs'}), '4 0', 'a minute that comes twice has the events of both');
 
 # ---- restarts
 
@@ -134,7 +134,7 @@ $sql->("SELECT pg_terminate_backend($keeper)");
 wait_for_sql($node, "SELECT count(*) = 0 FROM queen.pg_stat_queen_workers WHERE pid = $keeper", 'the keeper to end');
 minute_passes();
 my $history = q{concat_ws('/', added, backlog)};
-is(column($history, 3, q{'jobs'}), '3/21 4/25 0/25', 'a new keeper goes on where the last one stopped');
+is(column($history, 3, q{'jobs'}), '4/21 4/25 0/25', 'a new keeper goes on where the last one stopped');
 
 sub restart
 {
@@ -148,46 +148,72 @@ sub restart
 
 my $past = q{'jobs', until => '} . $sql->(q{SELECT date_trunc('minute', now())}) . q{'};
 restart(sub { $node->stop; $node->start });
-is(column($history, 2, $past), '3/21 4/25', 'the history survives a restart');
+is(column($history, 2, $past), '4/21 4/25', 'the history survives a restart');
 restart(sub { kill_and_revive($node, 0) });
-is(column('added', 2, $past), '- -', '... but not a crash');
+is(column('added', 2, $past), '4 4', '... and a crash');
 
-# ---- too little memory: there are 341 slots
+# ---- minutes that are not recorded
 
 advance_clock($sql->('SELECT 70 - extract(second FROM clock_timestamp())::int'));
 wake();
-my $busy = q{SELECT queen.enqueue('q' || i, '1') FROM generate_series(1, 100) i};
-my $status = q{SELECT state FROM queen.status() WHERE item = 'throughput'};
-$sql->($busy);
-minute_passes() foreach 1 .. 5;
-is(column('added', 6, q{'q1'}) . $sql->($status), '1 0 0 0 0 0', 'standing backlogs take no room');
-foreach (1 .. 4)
+enqueue('fresh', 1);
+minute_passes();
+enqueue('fresh', 2);
+my $locker = background($node);
+$locker->query_safe('BEGIN; LOCK queen.history IN SHARE MODE');
+advance_clock(60);
+$node->reload;
+# the keeper's short wait for the lock ends only if the clock moves
+wait_until(sub { advance_clock(0.02); slurp_file($node->logfile) =~ /could not record the history/ }, 'the keeper to give up');
+wake();
+$locker->quit;
+enqueue('fresh', 3);
+is(column('added', 3, q{'fresh'}), '1 - 3', 'a minute that could not be written is unknown');
+minute_passes();
+is(column('added', 4, q{'fresh'}), '1 - 3 0', '... also after the next one was');
+
+# ---- a reader beside the keeper
+
+my $reader = background($node);
+$reader->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+enqueue('fresh', 4);
+minute_passes();
+is($reader->query_safe(q{SELECT sum(added) FROM queen.throughput('fresh')}), 8, 'an old snapshot misses no minute');
+$reader->quit;
+
+# ---- age
+
+my $then = q{'fresh', until => '} . $sql->(q{SELECT date_trunc('minute', now())}) . q{'};
+
+sub hours_pass
 {
-	$sql->($busy);
+	advance_clock(3600 * $_[0]);
+	wake();
+	enqueue('jobs', 1);
 	minute_passes();
 }
-is(column($history, 5, q{'q1'}), ' 1/3 1/4 1/5 0/5', 'the oldest minutes make way');
-is($sql->($status), 'short', '... and the status says so');
-$sql->(q{SELECT queen.enqueue('q' || i, '1') FROM generate_series(1, 400) i});
-minute_passes();
-is(column('added', 3, q{'q1'}), '1 - 0', 'a minute that is larger than the memory is unknown');
+
+hours_pass(23);
+is(column('added', 4, $then), '1 - 3 4', 'the minutes of a whole day are kept');
+hours_pass(3);
+is(column('added', 4, $then), '- - - -', 'older ones are unknown');
+is($sql->(q{SELECT sum(added) FROM queen.stat_history('fresh', period => '2 days')}), 8, '... and count for their hour');
 
 resume_clock();
 check_log($node);
 
-# ---- nothing to go by
+# ---- without a keeper
 
-my $file = $node->data_dir . '/pg_stat/queen_throughput.stat';
-my $known = q{SELECT count(*), count(added) FROM queen.throughput('q1')};
+my $known = q{SELECT count(*), sum(added) FROM queen.throughput('jobs')};
 $node->stop;
-truncate($file, (-s $file) - 1) or die $!;
-$node->append_conf('postgresql.conf', 'queen.throughput_size = 0');
-$node->start;
-like(slurp_file($node->logfile), qr/ignoring invalid data in file/, 'a damaged file is reported');
-is($sql->($known), '60|0', 'without memory, nothing is known');
+$node->append_conf('postgresql.conf', 'queen.throughput_size = 20MB');
+with_clock(sub { $node->start });
+is($sql->($known), '60|1', 'a server starts with the setting of 1.4 for the memory of the history');
+$node->stop;
 $node->append_conf('postgresql.conf', q{shared_preload_libraries = ''});
-$node->restart;
+with_clock(sub { $node->start });
 is($sql->("$known; SELECT count(*) FROM queen.pg_stat_queen_consumers; SELECT count(consumers) FROM queen.collect(), queen.pg_stat_queen_queues"),
-	"60|0\n0\n0", '... nor without preloading');
+	"60|1\n0\n0", 'without preloading, what was recorded shows');
+is(column('added', 1, q{'jobs'}), '-', '... and the present is unknown');
 $node->stop;
 done_testing;

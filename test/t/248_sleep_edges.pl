@@ -135,6 +135,6 @@ my $asleep = ask(q{SELECT date_trunc('minute', now() - interval '3 min')});
 
 $_->quit foreach $session, $other;
 with_clock(sub { $node->restart });
-is($node->safe_psql('postgres', "SELECT added FROM queen.throughput('alarm') WHERE start_at = '$asleep'"), '0', 'a restart keeps the minutes of a sleep');
+is($node->safe_psql('postgres', "SELECT added FROM queen.throughput('alarm') WHERE start_at = '$asleep'"), '', 'after a restart, the minutes since the last record are unknown');
 check_log($node);
 done_testing();

@@ -59,7 +59,7 @@ print_total(const Result &steps)
 							 human_count(sum("dead"))));
 }
 
-/* The table has fixed steps, and what memory lacks: types, times, and more than a day. */
+/* queen.stat_history has fixed steps, and what queen.throughput lacks: types, times, and more than a day. */
 ExitStatus
 print_history(const Arguments &arguments, std::int64_t period)
 {
@@ -82,6 +82,10 @@ print_history(const Arguments &arguments, std::int64_t period)
 			.sql(queries::own_tenant)
 			.sql(")"));
 
+	bool is_any_known = false;
+
+	for (const Row step : steps)
+		is_any_known |= !step["completed"].is_null();
 	RowPrinter(format, {{"_time", Show::whole, Keep::always, "from"},
 						{"added", Show::by_type, Keep::if_used},
 						{"completed"},
@@ -92,7 +96,7 @@ print_history(const Arguments &arguments, std::int64_t period)
 						{"run_mean", Show::seconds, Keep::if_used, "run"},
 						{"run_max", Show::seconds, Keep::if_used, "longest"}})
 		.print(steps, [&](const Row &row) { return format != RowFormat::table || !row["completed"].is_null(); });
-	if (format == RowFormat::table && steps[steps.size() - 1]["completed"].is_null())
+	if (format == RowFormat::table && !is_any_known)
 		note("Nothing is known of this period.");
 	return ExitStatus::ok;
 }
@@ -111,6 +115,13 @@ throughput(const Arguments &arguments)
 		return print_history(arguments, period);
 
 	const auto db = arguments.connect();
+	OptionalText until = time_option(*db, arguments, "until");
+	/* Like the charts and the types, more than an hour is counted in the quarters of the clock. */
+	const bool is_in_quarters = !until && !arguments.has("step") && period > 60;
+
+	if (is_in_quarters)
+		until = db->run(Statement("SELECT date_bin('15 min', now(), 'epoch') + '15 min' AS until"))[0]["until"].text();
+
 	const Result steps =
 		queries::run_with_right(*db, "reader",
 								Statement("SELECT *, to_char(start_at, 'HH24:MI') AS _time FROM queen.throughput(")
@@ -118,10 +129,10 @@ throughput(const Arguments &arguments)
 									.named("consumer_group", arguments.text("group"))
 									.named("period", fmt::format("{} minutes", period))
 									.named("step", fmt::format("{} minutes", step))
-									.named("until", time_option(*db, arguments, "until"))
+									.named("until", until)
 									.sql(", tenant => ")
 									.sql(queries::own_tenant)
-									.sql(")"));
+									.sql(is_in_quarters ? Sql(") WHERE start_at <= clock_timestamp()") : Sql(")")));
 
 	bool has_begun = format != RowFormat::table;
 

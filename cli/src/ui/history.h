@@ -14,6 +14,7 @@ struct Period
 	std::string_view name;
 	const char *label;
 	int step_minutes;
+	const char *step_name;
 };
 
 /* From the parameter "period". Throws UsageError. */

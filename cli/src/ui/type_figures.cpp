@@ -58,12 +58,6 @@ cause_row(Request &request, const CauseSelection &selection, Row row)
 
 } // namespace
 
-OptionalText
-filter_for_type(const std::string &name)
-{
-	return name == "other" || name == queries::no_type ? OptionalText() : name;
-}
-
 std::vector<Series>
 type_series(Row type)
 {
@@ -85,12 +79,10 @@ type_figures(Row type)
 	const std::string queue = type["queue"].text();
 	const std::string name = type["type"].optional().value_or(queries::no_type);
 	const std::string_view state = type["state"].view();
-	const Url jobs("/messages", {{"queue", queue}, {"type", filter_for_type(name)}});
+	const Url jobs("/messages", {{"queue", queue}, {"type", name}});
 	const std::vector<Series> series = type_series(type);
-	Data data = {{"name", type["type"].is_null() ? "Jobs without a type"
-						  : name == "other"		 ? "Other types"
-												 : name},
-				 {"is_plural", !filter_for_type(name)},
+	Data data = {{"name", type["type"].optional().value_or("Jobs without a type")},
+				 {"is_plural", type["type"].is_null()},
 				 {"url", Url("/type", {{"queue", queue}, {"name", name}})},
 				 {"queue", queue},
 				 {"queue_url", Url("/queue", {{"name", queue}})},
@@ -137,15 +129,17 @@ discarded_jobs(Connection &db, const OptionalText &queue)
 					.sql(queries::own_tenant)
 					.sql(" LIMIT 20");
 
+	/* The history outlives the figures of types, which know no minute before a crash or a reset. */
 	return db.run(
 		Statement("WITH f (queue) AS (")
 			.append(queues)
-			.sql(
-				"), m AS MATERIALIZED (SELECT f.queue, minute, sum(n) AS succeeded FROM f, queen.stat_job_types(f.queue), "
-				"unnest(completed_by_minute) WITH ORDINALITY u (n, minute) GROUP BY 1, 2) "
-				"SELECT start_at, 0 AS added, least(failed, completed - succeeded) AS completed "
-				"FROM f, queen.throughput(f.queue) WITH ORDINALITY t, m "
-				"WHERE (m.queue, minute) = (f.queue, t.ordinality) AND completed > succeeded"));
+			.sql("), m AS MATERIALIZED (SELECT f.queue, minute, sum(n) AS succeeded, min(stats_reset) AS since "
+				 "FROM f, queen.stat_job_types(f.queue), "
+				 "unnest(completed_by_minute) WITH ORDINALITY u (n, minute) GROUP BY 1, 2) "
+				 "SELECT start_at, 0 AS added, least(failed, completed - succeeded) AS completed "
+				 "FROM f, queen.throughput(f.queue) WITH ORDINALITY t, m "
+				 "WHERE (m.queue, minute) = (f.queue, t.ordinality) AND completed > succeeded "
+				 "AND start_at >= date_trunc('minute', since)"));
 }
 
 void

@@ -17,12 +17,6 @@ inline constexpr const char *failed_states = "failed";
 /* Where such a job is once its retry is due. It is looked for last, since that means reading the backlog. */
 inline constexpr const char *due_states = "ready,running";
 
-/*
- * The filter that finds the jobs of a row of the statistics. There is none for "other", which is a sum, nor for the jobs
- * without a type: a framework's jobs without the header queen_type are counted there, although the lists know their types.
- */
-OptionalText filter_for_type(const std::string &name);
-
 /* A row of queries::job_types, with its links. */
 Data type_figures(Row type);
 
