@@ -179,11 +179,29 @@ $reader->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 enqueue('fresh', 4);
 minute_passes();
 is($reader->query_safe(q{SELECT sum(added) FROM queen.throughput('fresh')}), 8, 'an old snapshot misses no minute');
+$reader->query_safe('COMMIT; CREATE TABLE enough ()');
+
+# Events that are missed or counted twice for a moment make the sum fall.
+$reader->query_until(qr/reading/, q{\echo reading
+	DO $$ DECLARE before bigint = 0; sum bigint; BEGIN
+		WHILE NOT EXISTS (SELECT FROM enough) LOOP
+			sum = (SELECT sum(added) FROM queen.stat_history(period => '1 hour'));
+			IF sum < before THEN RAISE LOG 'the sum has fallen from % to %', before, sum; END IF;
+			before = sum;
+		END LOOP; END $$;
+});
+my $then = q{'fresh', until => '} . $sql->(q{SELECT date_trunc('minute', now())}) . q{'};
+foreach (1 .. 8)
+{
+	$sql->(q{SELECT queen.enqueue('q' || i, '1') FROM generate_series(1, 100) i});
+	minute_passes();
+}
+$sql->('INSERT INTO enough DEFAULT VALUES');
+$reader->query_safe('SELECT 1');
 $reader->quit;
+unlike(slurp_file($node->logfile), qr/LOG: .*the sum has fallen/, 'a reader sees each event once while the keeper records it');
 
 # ---- age
-
-my $then = q{'fresh', until => '} . $sql->(q{SELECT date_trunc('minute', now())}) . q{'};
 
 sub hours_pass
 {
