@@ -43,10 +43,11 @@ enum Only : int
 	only_dependents,
 	only_unfinished,
 	only_dead,
+	only_strict,
 	only_all,
 };
 
-constexpr std::string_view only_words[only_all] = {"steps", "jobs", "dependents", "unfinished", "dead"};
+constexpr std::string_view only_words[only_all] = {"steps", "jobs", "dependents", "unfinished", "dead", "strict"};
 
 using IdHalves = std::array<int64, 2>;
 
@@ -93,7 +94,7 @@ read_options(StepList *list)
 	if (list->only == only_all)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("invalid value \"%s\" for option \"only\"", excerpt(word)),
-						errhint("Valid values are steps, jobs, unfinished, dead, and dependents.")));
+						errhint("Valid values are steps, jobs, unfinished, dead, dependents, and strict.")));
 }
 
 Cell
@@ -215,7 +216,8 @@ put_dependents(StepList *list)
 		with_row_context(list->per_row, [&] {
 			const JobLink link = link_read(scan.slot);
 
-			put_linked(list, link, only_dependents, state_of(list, link.job));
+			if (link.is_strict || list->only != only_strict)
+				put_linked(list, link, only_dependents, state_of(list, link.job));
 		});
 	index_scan_close(&scan);
 }
@@ -246,9 +248,12 @@ queen_list_steps(PG_FUNCTION_ARGS)
 			job.state == JobState::waiting ? TextDatumGetCString(job.row.values[message_col_awaited_step]) : "";
 		if (list.after[0] <= only_steps && (list.only == only_steps || list.only == only_all))
 			put_steps(&list);
-		if (list.after[0] <= only_jobs && list.only != only_steps && list.only != only_dependents)
+
+		const bool wants_dependents = list.only == only_dependents || list.only == only_strict;
+
+		if (list.after[0] <= only_jobs && list.only != only_steps && !wants_dependents)
 			put_needs(&list);
-		if (list.only == only_dependents || (list.only == only_all && list.step == nullptr))
+		if (wants_dependents || (list.only == only_all && list.step == nullptr))
 			put_dependents(&list);
 	}
 	job_finder_close(&list.finder);

@@ -1,9 +1,12 @@
 /*
  * action.cpp: the list of actions, and running one. See action.h.
  */
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "actions/plan.h"
+#include "input/words.h"
 
 namespace queen::cli
 {
@@ -17,8 +20,10 @@ struct Definition
 	void (*plan)(Plan &);
 	const char *right;
 	const char *function;					  /* the one that usually makes the change */
-	std::vector<std::string_view> parameters; /* besides "queue" */
+	std::vector<std::string_view> parameters; /* besides common_parameters */
 };
+
+constexpr const char *common_parameters = "queue as_of stakes zone";
 
 const std::vector<Definition> &
 definitions()
@@ -30,14 +35,14 @@ definitions()
 		 "admin",
 		 "cancel_jobs",
 		 {"all", "state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "priority",
-		  "force"}},
+		  "force", "max_rows"}},
 		{"run-job", plan_run_job, "admin", "run_job", {"id", "delay", "priority"}},
 		{"run-jobs",
 		 plan_run_jobs,
 		 "admin",
 		 "run_job",
-		 {"state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "priority",
-		  "delay"}},
+		 {"state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "priority", "delay",
+		  "max_rows"}},
 		{"signal", plan_signal, "producer", "signal_job", {"id", "dedup_key", "step", "value", "keep", "missing_ok"}},
 		{"correct",
 		 plan_correct,
@@ -96,7 +101,7 @@ definition_for(const std::string &name, const ActionParameters &parameters)
 		throw UsageError("unknown action " + in_quotes(name));
 	/* a misspelt filter would select more than was meant */
 	for (const auto &[parameter, value] : parameters)
-		if (parameter != "queue" && std::ranges::count(found->parameters, parameter) == 0)
+		if (!is_among(parameter, common_parameters) && std::ranges::count(found->parameters, parameter) == 0)
 			throw UsageError("action " + in_quotes(name) + " has no parameter " + in_quotes(parameter));
 	/* every message contains these */
 	for (const char *filter : {"containing", "headers"})
@@ -155,7 +160,7 @@ carry_out(const Plan &plan)
 	{
 		const auto blank = std::ranges::find(plan.inputs, "", &ActionInput::value);
 
-		throw UsageError(in_quotes((blank != plan.inputs.end() ? *blank : plan.inputs.at(0)).name) +
+		throw UsageError(in_quotes((blank != plan.inputs.end() ? *blank : plan.inputs.at(0)).label) +
 						 " must not be empty");
 	}
 
@@ -163,6 +168,33 @@ carry_out(const Plan &plan)
 
 	outcome.sql = plan.statement.shown();
 	return outcome;
+}
+
+/* As "shown skipped=30 rules=1", where a figure that is unknown accepts any. */
+std::string
+stakes_text(const Plan &plan)
+{
+	std::string text = "shown";
+
+	for (const auto &[name, figure] : plan.stakes)
+		text += fmt::format(" {}={}", name, figure.value_or(INT64_MAX));
+	return text;
+}
+
+void
+check_stakes(const Plan &now)
+{
+	const std::string &shown = now.parameters.at("stakes");
+	const auto accepted = [&](const std::string &name) {
+		const size_t at = shown.find(" " + name + "=");
+
+		return at == std::string::npos ? 0 : std::strtoll(&shown[at + name.size() + 2], nullptr, 10);
+	};
+
+	/* a figure such as "flows" also stands for its parts, such as "flows.2" */
+	for (const auto &[name, figure] : now.stakes)
+		if (figure > std::max(accepted(name), accepted(name.substr(0, name.find('.')))))
+			throw MoreAtStake();
 }
 
 } // namespace
@@ -186,24 +218,39 @@ function_for_action(const std::string &name, bool by_id)
 }
 
 Preview
-preview_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
-			   std::chrono::milliseconds patience)
+preview_action(Connection &connection, const std::string &name, ActionParameters parameters,
+			   std::chrono::milliseconds patience, bool is_confirmed)
 {
 	const Definition &definition = definition_for(name, parameters);
-	Plan plan(connection, parameters, patience);
+
+	parameters.erase("stakes");
+	if (is_confirmed)
+		parameters["as_of"] = connection.run(Statement("SELECT clock_timestamp()")).value().text();
+
+	Plan plan(connection, std::move(parameters), patience);
 
 	needing_right(definition.right, [&] { fill(plan, definition); });
+	if (is_confirmed)
+		plan.parameters["stakes"] = stakes_text(plan);
 	return static_cast<const Preview &>(plan);
 }
 
 Outcome
-run_action(Connection &connection, const std::string &name, const ActionParameters &parameters)
+run_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
+		   std::chrono::milliseconds patience)
 {
 	const Definition &definition = definition_for(name, parameters);
 	Plan plan(connection, parameters, std::nullopt);
 	Outcome outcome;
 
 	needing_right(definition.right, [&] {
+		if (parameters.contains("stakes"))
+		{
+			Plan now(connection, parameters, patience);
+
+			fill(now, definition);
+			check_stakes(now);
+		}
 		fill(plan, definition);
 		outcome = carry_out(plan);
 	});

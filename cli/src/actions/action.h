@@ -25,6 +25,7 @@ struct ActionInput
 	std::string help;
 	bool is_multiline = false;
 	std::vector<std::string> choices; /* if any, the only valid values */
+	bool takes_time = false;		  /* it is read in the parameter "zone" */
 };
 
 /* Something about what the action is aimed at, such as a job's state or its message. */
@@ -32,6 +33,7 @@ struct ActionFact
 {
 	std::string label;
 	std::string value;
+	bool is_time = false;
 };
 
 /* One of the jobs or messages that an action on many would touch. What it lacks is empty. */
@@ -57,8 +59,10 @@ struct Preview
 	bool is_bulk = false;			   /* a command shows the preview even if it does not ask */
 	std::vector<SampleJob> sample;	   /* a few, of as many types as possible */
 	std::string types;				   /* "40 InvoiceJob, 2 without a type"; empty if none has one */
+	std::vector<std::string> warnings; /* sentences: what else it does, such as to flows and cron rules */
 	std::vector<ActionFact> facts;
 	std::vector<ActionInput> inputs;
+	bool asks_first = false; /* the inputs decide what it does, so a page has them above the rest */
 
 	/* For run_action: those given, the inputs' values, and the bounds that keep it to what is shown here. */
 	ActionParameters parameters;
@@ -80,11 +84,26 @@ struct Outcome
 /* Turns an outcome into a failure if the connection has left out a node. */
 Outcome minding_nodes(const Connection &connection, Outcome outcome);
 
-/* Only reads. It gives up counting after the time of patience. */
-Preview preview_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
-					   std::chrono::milliseconds patience);
+/*
+ * Only reads. It gives up counting after the time of patience.
+ *
+ * If a person is to confirm it, its parameters bind run_action to what it shows: "as_of" leaves out what comes later, and
+ * "stakes" has the figures that no argument can bound.
+ */
+Preview preview_action(Connection &connection, const std::string &name, ActionParameters parameters,
+					   std::chrono::milliseconds patience, bool is_confirmed);
 
-Outcome run_action(Connection &connection, const std::string &name, const ActionParameters &parameters);
+/* With "stakes" it first looks again, and throws MoreAtStake if a figure has grown. */
+Outcome run_action(Connection &connection, const std::string &name, const ActionParameters &parameters,
+				   std::chrono::milliseconds patience);
+
+class MoreAtStake : public Error
+{
+  public:
+	MoreAtStake() : Error("Nothing was changed, because this would now do more than was shown.", "Check it again.")
+	{
+	}
+};
 
 /* For queen.has_right, since a role may have only a part of a right. */
 const char *function_for_action(const std::string &name, bool by_id);

@@ -411,6 +411,7 @@ correct_job(Plan &plan, std::string id)
 				" It has the corrected message. Unless queen work runs it, its idempotency key is the same, so a service that has seen it may refuse or ignore the correction.";
 		return outcome;
 	};
+	plan.warn_of_rules(Statement(), {id}, false);
 	if (plan.parameters.contains("forget"))
 		forget_first(plan, " WHERE", from_ids({id}));
 }
@@ -580,6 +581,11 @@ plan_discard_dead(Plan &plan)
 		plan.statement = plan.call("delete_dead").sql(", dead_ids => ").array(letters.dead_ids).sql(")");
 	else
 		plan.statement = Statement("SELECT queen.delete_dead(").append(select_letters(plan)).sql(")");
+	if (plan.is_preview && plan.kind() == "work")
+		plan.warn_of_flows(by_id ? from_ids(letters.message_ids)
+								 : DeadSelection(plan.queue, plan.parameters)
+									   .page(plan.connection, {}, plan.number("max_rows").value_or(INT32_MAX)),
+						   false);
 	judge_by_count(plan, "Discarded", "", letters);
 }
 

@@ -15,6 +15,7 @@ namespace
 {
 
 constexpr size_t most_named_jobs = 5;
+constexpr const char *moved_on = "The jobs that were shown have moved on meanwhile.";
 
 /* "SELECT queen.FUNCTION(queue, id ARGUMENTS)", with a row for each job in their order. */
 Statement
@@ -162,6 +163,39 @@ criteria_of(Plan &plan)
 		.named("priority", plan.optional("priority"));
 }
 
+/*
+ * "FROM …" for the jobs that match. After a confirmation, these are only those that it has counted: none that is newer,
+ * and none that a later attempt or its time has brought into a selected state.
+ */
+Statement
+from_matching(Plan &plan, const Statement &criteria)
+{
+	Statement from = Statement("FROM queen.list_jobs(")
+						 .value(plan.queue)
+						 .append(criteria)
+						 .named("max_rows", INT32_MAX)
+						 .named("max_examined", INT32_MAX)
+						 .sql(")");
+	const bool can_begin_to_match = plan.optional("state") || plan.optional("cause") || plan.optional("error");
+
+	if (const OptionalText as_of = plan.optional("as_of"))
+		from.sql(can_begin_to_match ? Sql(" WHERE greatest(enqueued_at, started_at, finished_at, "
+										  "CASE state WHEN 'ready' THEN run_at END) <= ")
+									: Sql(" WHERE created_at <= "))
+			.value(*as_of);
+	if (plan.is_preview && plan.count && plan.optional("as_of"))
+		plan.parameters.try_emplace("max_rows", std::to_string(*plan.count));
+	if (const auto most = plan.number("max_rows"))
+		return Statement("FROM (SELECT * ").append(from).sql(" LIMIT ").value(*most).sql(") j");
+	return from;
+}
+
+std::string
+missed_text(std::int64_t count, std::optional<std::int64_t> shown)
+{
+	return count < shown ? fmt::format(" The other {} had moved on meanwhile.", human_count(*shown - count)) : "";
+}
+
 } // namespace
 
 Result
@@ -188,6 +222,7 @@ warn_of_waits(Plan &plan, const std::vector<std::string> &ids)
 	if (waits == 0)
 		return 0;
 	plan.needs_consent = true;
+	plan.stakes["waits"] = waits;
 	plan.effect =
 		fmt::format("This ends the wait of {} as timed out. Such a job goes on without the jobs, the signal or the "
 					"rest of the sleep that it waits for. This cannot be undone.",
@@ -234,9 +269,9 @@ plan_cancel_job(Plan &plan)
 		const Result job = look_at_job(plan, ids[0]);
 
 		may_be_running = !job.empty() && job[0]["state"].view() == "running";
-		if (!job.empty() && job[0]["state"].view() == "waiting")
-			plan.effect += " Its unfinished children are cancelled, too, and so are the jobs that only it needs.";
 	}
+	plan.warn_of_rules(Statement(), ids, true);
+	plan.warn_of_flows(Statement("FROM unnest(").array(ids).sql("::uuid[]) message_id"), true);
 	plan.statement = for_each_job(plan, "cancel_job", ids, ask_force(plan, may_be_running));
 	plan.verb = ids.size() == 1 ? "Cancel the job" : "Cancel the jobs";
 	plan.judge = [ids](const Result &verdicts) {
@@ -264,20 +299,30 @@ plan_cancel_jobs(Plan &plan)
 		throw UsageError("no jobs are selected", "Give their ids or a filter, or select all of them explicitly.");
 	plan.title =
 		fmt::format("Cancel {} jobs of queue {}", plan.facts.empty() ? "all" : "the matching", in_quotes(plan.queue));
-	plan.effect =
-		"The jobs that match when you confirm are not delivered again, and dead ones lose their dead letters. "
-		"This cannot be undone.";
+	plan.effect = "These jobs are not delivered again, and dead ones lose their dead letters. This cannot be undone.";
 	plan.needs_consent = true;
 	plan.touch_jobs(criteria, unfinished);
 	if (plan.count == 0)
 		plan.obstacle = "No job matches.";
 	plan.sample_jobs(criteria);
-	plan.statement = plan.call("cancel_jobs").append(criteria).append(ask_force(plan, true)).sql(")");
+
+	const Statement matching = from_matching(plan, criteria);
+	const Statement force = ask_force(plan, true);
+
+	plan.warn_of_rules(criteria, {}, true);
+	plan.warn_of_flows(matching, true);
+	plan.statement = plan.optional("as_of")
+						 ? Statement("SELECT count(*) FILTER (WHERE queen.cancel_job(queue, message_id")
+							   .append(force)
+							   .sql(") IN ('cancelled', 'cancelling')) ")
+							   .append(matching)
+						 : plan.call("cancel_jobs").append(criteria).append(force).sql(")");
 	plan.verb = "Cancel the jobs";
-	plan.judge = [](const Result &result) {
+	plan.judge = [shown = plan.number("max_rows")](const Result &result) {
 		const std::int64_t count = result.value().integer();
 
-		return count == 0 ? unchanged("No job matches.") : changed(count, "Cancelled " + counted(count, "job") + ".");
+		return count == 0 ? unchanged(shown ? moved_on : "No job matches.")
+						  : changed(count, "Cancelled " + counted(count, "job") + "." + missed_text(count, shown));
 	};
 }
 
@@ -295,6 +340,7 @@ plan_run_job(Plan &plan)
 		count_jobs_in(plan, ids, "('scheduled', 'ready', 'retrying', 'waiting', 'dead')");
 	else if (plan.is_preview)
 		look_at_job_to_run(plan, ids[0]);
+	plan.warn_of_rules(Statement(), ids, false);
 	plan.statement = for_each_job(plan, "run_job", ids,
 								  Statement().named("delay", delay).named("priority", plan.optional("priority")));
 	plan.judge = [ids, delay, waits = warn_of_waits(plan, ids)](const Result &verdicts) {
@@ -314,12 +360,11 @@ plan_run_jobs(Plan &plan)
 		throw UsageError("invalid state " + in_quotes(state), "It must be scheduled or retrying.");
 	plan.title = fmt::format("Run the matching jobs of queue {}", in_quotes(plan.queue));
 	plan.verb = "Run";
-	plan.effect = "The jobs that match when you confirm lose the times at which they were due. A pause or a limit "
-				  "still holds them back.";
+	plan.effect = "These jobs lose the times at which they were due. A pause or a limit still holds them back.";
 	if (plan.optional("cause"))
 		plan.effect += " Only jobs that have failed before match.";
 	else if (state != "retrying")
-		plan.effect += " Scheduled ones include timers and the next job of each cron rule.";
+		plan.effect += " Scheduled ones include timers.";
 	plan.needs_consent = true;
 	plan.touches = "more jobs than could be counted in time";
 	if (const auto count = plan.look(Statement("SELECT sum(count) FROM queen.count_jobs(").append(selection).sql(")")))
@@ -331,16 +376,15 @@ plan_run_jobs(Plan &plan)
 	plan.sample_jobs(criteria);
 	plan.statement = Statement("SELECT count(*) FILTER (WHERE queen.run_job(queue, message_id")
 						 .named("delay", delay)
-						 .sql(") IN ('ready', 'scheduled')) FROM queen.list_jobs(")
-						 .append(selection)
-						 .named("max_rows", INT32_MAX)
-						 .named("max_examined", INT32_MAX)
-						 .sql(")");
-	plan.judge = [delay](const Result &result) {
+						 .sql(") IN ('ready', 'scheduled')) ")
+						 .append(from_matching(plan, criteria));
+	plan.warn_of_rules(criteria, {}, false);
+	plan.judge = [delay, shown = plan.number("max_rows")](const Result &result) {
 		const std::int64_t count = result.value().integer();
 
-		return count == 0 ? unchanged("No job matches.")
-						  : changed(count, fmt::format("{} can run {}.", counted(count, "job"), when_text(delay)));
+		return count == 0 ? unchanged(shown ? moved_on : "No job matches.")
+						  : changed(count, fmt::format("{} can run {}.{}", counted(count, "job"), when_text(delay),
+													   missed_text(count, shown)));
 	};
 }
 

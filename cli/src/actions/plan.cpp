@@ -3,6 +3,8 @@
  */
 #include "actions/plan.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <cctype>
 #include <charconv>
@@ -98,7 +100,34 @@ Plan::ask(ActionInput input)
 OptionalText
 Plan::ask_delay()
 {
-	return ask({"delay", "Delay", "", "For example: 10 minutes. Blank means at once."});
+	const OptionalText typed = ask({"delay", "Delay", "", "For example: 10 minutes. Blank means at once."});
+
+	if (!typed)
+		return typed;
+
+	std::string delay(without_blanks(*typed));
+
+	if (lower_case(delay).starts_with("in "))
+		delay.erase(0, 3);
+	if (is_preview)
+		facts.push_back(
+			{"Delay", read_duration(delay, "the delay", "It must be a duration, such as 30s or 10 minutes.")});
+	return delay;
+}
+
+std::string
+Plan::read_duration(const std::string &typed, const std::string &label, const char *hint) const
+{
+	try
+	{
+		return connection.run(Statement("SELECT ").value(typed).sql("::interval")).value().text();
+	}
+	catch (const Error &error)
+	{
+		if (!error.sqlstate.starts_with("22"))
+			throw;
+		throw UsageError("invalid value " + in_quotes(typed) + " for " + label, hint);
+	}
 }
 
 Statement
@@ -147,12 +176,14 @@ Plan::glance(const Statement &query) const
 }
 
 void
-Plan::touch_jobs(const Statement &criteria, const std::string &states)
+Plan::touch_jobs(const Statement &criteria, const std::string &states, const Statement &spared)
 {
-	const auto found = glance(Statement("SELECT state, count FROM queen.count_jobs(")
+	const auto found = glance(Statement("SELECT * FROM (SELECT state, count - CASE state WHEN 'scheduled' THEN ")
+								  .append(spared)
+								  .sql(" ELSE 0 END AS count FROM queen.count_jobs(")
 								  .value(queue)
 								  .append(criteria)
-								  .sql(") WHERE count > 0 AND state = ANY (string_to_array(")
+								  .sql(")) c WHERE count > 0 AND state = ANY (string_to_array(")
 								  .value(states)
 								  .sql(", ', '))"));
 	std::int64_t total = 0;
@@ -169,6 +200,21 @@ Plan::touch_jobs(const Statement &criteria, const std::string &states)
 	touch(total, "job");
 	if (total > 0)
 		touches += " (" + parts.substr(2) + ")";
+}
+
+void
+Plan::warn(const std::string &stake, std::optional<std::int64_t> figure, std::string sentence)
+{
+	stakes[stake] = figure;
+	warnings.push_back(std::move(sentence));
+	is_bulk = true;
+}
+
+std::optional<std::int64_t>
+Plan::with_margin(std::optional<std::int64_t> figure) const
+{
+	/* the parameter is there only for the second look, which must give the true figure */
+	return figure && !parameters.contains("stakes") ? *figure + *figure / 10 : figure;
 }
 
 void
@@ -189,7 +235,7 @@ void
 Plan::tell_filter(std::string name, const std::string &value)
 {
 	name[0] = static_cast<char>(std::toupper(name[0]));
-	facts.push_back({name, value});
+	facts.push_back({name, value, name == "Since" || name == "Before"});
 }
 
 void
@@ -197,6 +243,15 @@ Plan::touch(std::int64_t number, const char *noun)
 {
 	count = number;
 	touches = counted(number, noun);
+}
+
+void
+Plan::touch_counted(const std::optional<Result> &number, const char *noun)
+{
+	count.reset();
+	touches = fmt::format("an unknown number of {}s", noun);
+	if (number)
+		touch(number->value().integer(), noun);
 }
 
 std::string
@@ -220,7 +275,7 @@ ids_in(std::string list)
 	std::vector<std::string> found;
 	std::set<std::string> seen;
 
-	std::ranges::transform(list, list.begin(), [](unsigned char byte) { return std::tolower(byte); });
+	list = lower_case(list);
 	for (size_t at = 0; (at = list.find_first_not_of(separators, at)) != std::string::npos;)
 	{
 		const std::string id = list.substr(at, list.find_first_of(separators, at) - at);

@@ -29,6 +29,9 @@ struct Plan : Preview
 	OptionalText ask(ActionInput input);
 	OptionalText ask_delay();
 
+	/* The server's text of a duration. Throws UsageError with this hint, which names the value by its label. */
+	std::string read_duration(const std::string &typed, const std::string &label, const char *hint) const;
+
 	/* Offers a choice of no or yes. Returns ", name => true" for yes, and otherwise nothing. */
 	Statement ask_flag(Sql name, const char *label, const char *help);
 
@@ -44,9 +47,19 @@ struct Plan : Preview
 	 */
 	void take_sample(const std::function<Statement(std::int64_t)> &rows);
 
-	/* These two take criteria of queen.count_jobs, each after a comma. Only jobs in these states count. */
-	void touch_jobs(const Statement &criteria, const std::string &states);
+	/* These two take criteria of queen.count_jobs, each after a comma. Only jobs in these states count, less so many scheduled ones. */
+	void touch_jobs(const Statement &criteria, const std::string &states, const Statement &spared = Statement("0"));
 	void sample_jobs(const Statement &criteria);
+
+	/* Adds a warning about so many things, or an unknown number, and makes that figure a stake. */
+	void warn(const std::string &stake, std::optional<std::int64_t> figure, std::string sentence);
+
+	/* For a stake that grows by the second on a busy queue: a person accepts a tenth more than is shown. */
+	std::optional<std::int64_t> with_margin(std::optional<std::int64_t> figure) const;
+
+	/* Call these after touch. touched is "FROM …" with a message_id; criteria are those of touch_jobs; ids may be empty. */
+	void warn_of_flows(const Statement &touched, bool cancels);
+	void warn_of_rules(const Statement &criteria, const std::vector<std::string> &ids, bool cancels);
 
 	/* Adds a fact, unless the value is null. */
 	void tell(const char *label, const Cell &value);
@@ -55,6 +68,8 @@ struct Plan : Preview
 	void tell_filter(std::string name, const std::string &value);
 
 	void touch(std::int64_t number, const char *noun);
+	/* The same for the result of a look. */
+	void touch_counted(const std::optional<Result> &number, const char *noun);
 
 	/* "log" or "work"; empty if there is no such queue yet. */
 	std::string kind() const;
@@ -65,6 +80,9 @@ struct Plan : Preview
 	Connection &connection;
 	const bool is_preview;
 	std::string queue;
+
+	/* What the person accepts, by name; nothing if it could not be counted. */
+	std::map<std::string, std::optional<std::int64_t>> stakes;
 
 	/* Reads the result of the statement. An outcome that has changed nothing is rolled back, except on a cluster. */
 	std::function<Outcome(const Result &)> judge;
@@ -98,6 +116,8 @@ void plan_skip(Plan &plan);
 void plan_retry_blocked(Plan &plan);
 void plan_pause(Plan &plan);
 void plan_resume(Plan &plan);
+
+/* option_actions.cpp */
 void plan_configure(Plan &plan);
 void plan_create_queue(Plan &plan);
 void plan_limit(Plan &plan);
@@ -119,6 +139,9 @@ void plan_run_cron(Plan &plan);
 void plan_pause_cron(Plan &plan);
 void plan_resume_cron(Plan &plan);
 void plan_remove_cron(Plan &plan);
+
+/* Shows what the queue deletes because this option gets shorter. options: all of them after the change. */
+void look_at_shortening(Plan &plan, const std::string &option, const std::map<std::string, std::string> &options);
 
 /* The outcome of queen.run_job for these jobs, whose answers are the last column. */
 Outcome judge_run_jobs(const Result &verdicts, const std::vector<std::string> &ids, const OptionalText &delay,

@@ -67,7 +67,7 @@ types_in(const Result &survey)
 void
 Plan::take_sample(const std::function<Statement(std::int64_t)> &rows)
 {
-	if (!is_preview || !obstacle.empty() || count == 0)
+	if (!is_preview || !obstacle.empty() || count == 0 || parameters.contains("stakes"))
 		return;
 
 	const std::int64_t all = count.value_or(INT64_MAX);
@@ -86,6 +86,7 @@ Plan::take_sample(const std::function<Statement(std::int64_t)> &rows)
 			survey = wider;
 			asked = more;
 		}
+	sample.clear();
 	for (const Row row : *survey)
 		if (sample.size() < sample_rows)
 			sample.push_back({row["message_id"].text(), row["state"].text(), row["type"].text(),

@@ -4,7 +4,10 @@
 #include <fmt/format.h>
 
 #include "actions/plan.h"
+#include "base/text.h"
 #include "output/units.h"
+#include "output/values.h"
+#include "queries/typed_time.h"
 
 namespace queen::cli
 {
@@ -18,6 +21,7 @@ struct Seek
 	OptionalText partition;
 	OptionalText time;
 	std::optional<std::int64_t> offset; /* without this and a time: the end */
+	bool is_to_end = false;				/* as it was at that time, so that no partition moves back */
 };
 
 /* An item for FROM with a row for each partition: the offset that the group gets next, and the target. */
@@ -25,8 +29,9 @@ Statement
 moves_of(const Plan &plan, const Seek &seek)
 {
 	Statement moves("(SELECT p.partition, p.first_offset, greatest(p.committed + 1, p.first_offset) AS next, "
-					"greatest(p.first_offset, least(p.end_offset + 1, ");
+					"greatest(p.first_offset, ");
 
+	moves.sql(seek.is_to_end ? Sql("p.committed + 1, ") : Sql("")).sql("least(p.end_offset + 1, ");
 	if (seek.time)
 		moves.sql("(SELECT msg_offset FROM queen.list_messages(")
 			.value(plan.queue)
@@ -55,6 +60,7 @@ look_at_moves(Plan &plan, const Seek &seek)
 					  .append(moves_of(plan, seek)));
 
 	plan.touches = "an unknown number of messages";
+	plan.stakes["skipped"] = sums ? std::optional((*sums)[0][1].integer()) : std::nullopt;
 	if (sums)
 	{
 		const std::int64_t skipped = (*sums)[0][1].integer();
@@ -83,7 +89,7 @@ look_at_moves(Plan &plan, const Seek &seek)
 void
 look_at_retention(Plan &plan, const Seek &seek)
 {
-	if (!seek.time && !seek.offset)
+	if ((!seek.time && !seek.offset) || seek.is_to_end)
 		return;
 
 	Statement query = Statement("SELECT until FROM queen.deleted_until(")
@@ -100,9 +106,10 @@ look_at_retention(Plan &plan, const Seek &seek)
 			.value(*seek.offset)
 			.sql(")");
 	if (const auto found = plan.glance(query); found && !found->empty())
-		plan.effect =
-			fmt::format("This replay is incomplete: retention has deleted messages that were pushed up to {}. {}",
-						found->value().text(), plan.effect);
+	{
+		plan.warn("gap", 1, "This replay is incomplete: retention has deleted some of its messages.");
+		plan.facts.push_back({"Deleted up to", found->value().text(), true});
+	}
 }
 
 /* Adds a fact, unless there are none. */
@@ -118,10 +125,11 @@ tell_count(Plan &plan, const char *label, Sql before, Sql after = ")")
 void
 look_at_log(Plan &plan)
 {
-	plan.touches = "an unknown number of messages";
-	if (const auto found = plan.glance(
-			Statement("SELECT sum(messages) FROM queen.list_partitions(").value(plan.queue).sql(", 2147483647)")))
-		plan.touch(found->value().integer(), "message");
+	plan.touch_counted(
+		plan.glance(
+			Statement("SELECT sum(messages) FROM queen.list_partitions(").value(plan.queue).sql(", 2147483647)")),
+		"message");
+	plan.stakes["messages"] = plan.with_margin(plan.count);
 	tell_count(plan, "Consumer groups", "SELECT count(*) FROM queen.list_groups(");
 	tell_count(plan, "Not yet completed by the slowest group", "SELECT max(lag) FROM queen.list_groups(");
 	plan.take_sample([&](std::int64_t max_rows) {
@@ -132,13 +140,25 @@ look_at_log(Plan &plan)
 	});
 }
 
+/* A purge spares timers and cron rules, which are listed as scheduled jobs. */
 void
-look_at_all_jobs(Plan &plan, const std::string &states)
+look_at_all_jobs(Plan &plan, const std::string &states, bool spares_timers)
 {
 	const Statement criteria = Statement().named("state", states);
+	const auto from = [&](const Statement &selection) {
+		return Statement("FROM queen.list_jobs(").value(plan.queue).append(selection).sql(")");
+	};
+	const Statement timers =
+		Statement("(SELECT count(timer_key) ").append(from(Statement().named("state", "scheduled"))).sql(")");
 
-	plan.touch_jobs(criteria, states);
-	plan.sample_jobs(criteria);
+	plan.touch_jobs(criteria, states, spares_timers ? timers : Statement("0"));
+	plan.stakes["jobs"] = plan.with_margin(plan.count);
+	plan.take_sample([&](std::int64_t max_rows) {
+		return Statement("SELECT *, last_error AS error ")
+			.append(from(Statement(criteria).named("max_rows", max_rows)))
+			.sql(spares_timers ? Sql(" WHERE state <> 'scheduled' OR timer_key IS NULL") : Sql(""));
+	});
+	plan.warn_of_flows(from(criteria), false);
 }
 
 std::string
@@ -167,16 +187,65 @@ ask_allow_gap(Plan &plan)
 						 "Retention may have deleted some messages from there on, or earlier ones may be skipped.");
 }
 
+/* Shows how far from now the time is, which is where a wrong zone stands out. Returns true if it is in the future. */
+bool
+look_at_time(Plan &plan, const std::string &time)
+{
+	const std::string now =
+		plan.connection.run(Statement("SELECT ").value(plan.optional("as_of").value_or("now")).sql("::timestamptz"))
+			.value()
+			.text();
+	const double age = epoch_of(now) - epoch_of(time);
+
+	plan.facts.push_back({"Time", time, true});
+	plan.facts.push_back({"That is", human_age(age)});
+	if (age < 0)
+		plan.warn("future", 1,
+				  "This time is in the future, so the group moves to the end and skips all that it has left.");
+	return age < 0;
+}
+
+Statement
+seek_statement(const Plan &plan, const Seek &seek, const Statement &gap)
+{
+	if (seek.is_to_end)
+	{
+		Statement moves = Statement("SELECT count(queen.seek_to_time(")
+							  .value(plan.queue)
+							  .sql(", ")
+							  .value(seek.group)
+							  .named("at", seek.time)
+							  .sql(", partition => partition, allow_gap => true)) FROM queen.list_partitions(")
+							  .value(plan.queue)
+							  .sql(", 2147483647")
+							  .named("prefix", seek.partition)
+							  .named("consumer_group", seek.group)
+							  .sql(") WHERE oldest_at < ")
+							  .value(*seek.time);
+
+		return seek.partition ? moves.sql(" AND partition = ").value(*seek.partition) : moves;
+	}
+
+	Statement move = plan.call(seek.offset ? Sql("seek")
+							   : seek.time ? Sql("seek_to_time")
+										   : Sql("seek_to_end"))
+						 .sql(", ")
+						 .value(seek.group);
+
+	if (seek.offset)
+		move.named("msg_offset", *seek.offset);
+	return move.named("at", seek.time).named("partition", seek.partition).append(gap).sql(")");
+}
+
 void
 plan_move(Plan &plan, Seek seek, const OptionalText &to, const Statement &consent)
 {
-	const std::string target = to ? "the " + *to : seek.time ? *seek.time : fmt::format("offset {}", *seek.offset);
+	const std::string target = to		   ? "the " + *to
+							   : seek.time ? short_time(*seek.time)
+										   : fmt::format("offset {}", *seek.offset);
 	const std::string move =
 		fmt::format("group {} of queue {} to {}", in_quotes(seek.group), in_quotes(plan.queue), target);
-	const Statement gap = to == "end" ? Statement() : consent;
 
-	if (to == "beginning")
-		seek.offset = 0;
 	plan.title = "Move " + move;
 	plan.verb = "Move the group";
 	plan.effect =
@@ -184,16 +253,17 @@ plan_move(Plan &plan, Seek seek, const OptionalText &to, const Statement &consen
 		"Its present positions are not kept.";
 	plan.destroys = plan.needs_consent = plan.is_bulk = true;
 	plan.facts.push_back({seek.partition ? "Partition" : "Partitions", seek.partition.value_or("all")});
+	if (to == "beginning")
+		seek.offset = 0;
+	/* what is pushed while a person decides was not shown, and must not be skipped */
+	if (((seek.time && look_at_time(plan, *seek.time)) || to == "end") && plan.optional("as_of"))
+	{
+		seek.time = plan.optional("as_of");
+		seek.is_to_end = true;
+	}
 	look_at_moves(plan, seek);
 	look_at_retention(plan, seek);
-	plan.statement = plan.call(seek.offset ? Sql("seek")
-							   : seek.time ? Sql("seek_to_time")
-										   : Sql("seek_to_end"))
-						 .sql(", ")
-						 .value(seek.group);
-	if (seek.offset)
-		plan.statement.named("msg_offset", *seek.offset);
-	plan.statement.named("at", seek.time).named("partition", seek.partition).append(gap).sql(")");
+	plan.statement = seek_statement(plan, seek, to == "end" ? Statement() : consent);
 	plan.judge = [move](const Result &result) {
 		return changed(result.value().integer(),
 					   fmt::format("Moved {} in {}.", move, counted(result.value().integer(), "partition")));
@@ -222,17 +292,30 @@ void
 plan_move_group(Plan &plan)
 {
 	const std::string group = plan.required("group");
+	const OptionalText zone = plan.optional("zone");
+	const std::string help = fmt::format("beginning, end, or a time such as {}.", queries::time_examples);
 	const OptionalText position =
-		plan.ask({"position", "Move to", "", "beginning, end, or a time such as 2027-01-31 09:00+01"});
+		plan.ask({.name = "position",
+				  .label = "Move to",
+				  .help = fmt::format("{} Times are in {}, unless you add an offset.", help,
+									  zone ? zone->substr(0, zone->find(' ')) : "the database's zone"),
+				  .takes_time = true});
 	const Statement gap = ask_allow_gap(plan);
-	const bool is_time = position != "beginning" && position != "end";
 
 	plan.title = fmt::format("Move group {} of queue {}", in_quotes(group), in_quotes(plan.queue));
 	plan.verb = "Move the group";
 	plan.effect = "Moving back repeats messages, and moving forward passes over them. This cannot be undone.";
-	plan.destroys = true;
-	if (position)
-		plan_move(plan, {group, {}, is_time ? position : std::nullopt, {}}, is_time ? std::nullopt : position, gap);
+	plan.destroys = plan.asks_first = true;
+	if (!position)
+		return;
+	if (const std::string word = lower_case(without_blanks(*position)); word == "beginning" || word == "end")
+		return plan_move(plan, {group}, word, gap);
+
+	const OptionalText time = queries::read_time(plan.connection, *position, plan.optional("as_of"), zone);
+
+	if (!time)
+		throw UsageError("invalid value " + in_quotes(*position) + " for \"Move to\"", "It must be " + help);
+	plan_move(plan, {group, {}, time}, {}, gap);
 }
 
 void
@@ -249,10 +332,7 @@ plan_purge(Plan &plan)
 	else if (kind == "log")
 		look_at_log(plan);
 	else
-	{
-		look_at_all_jobs(plan, "scheduled, ready, running, retrying, waiting");
-		plan.effect = "Timers and cron rules are counted as scheduled, too. " + plan.effect;
-	}
+		look_at_all_jobs(plan, "scheduled, ready, running, retrying, waiting", true);
 }
 
 void
@@ -268,8 +348,8 @@ plan_drop(Plan &plan)
 		"The queue is deleted with its messages, options, groups, dead letters, finished jobs, timers and cron "
 		"rules. A producer or worker that still runs may create it again. This cannot be undone.";
 	if (kind == "work")
-		look_at_all_jobs(plan,
-						 "scheduled, ready, running, retrying, dead, completed, cancelled, expired, replaced, waiting");
+		look_at_all_jobs(
+			plan, "scheduled, ready, running, retrying, dead, completed, cancelled, expired, replaced, waiting", false);
 	else
 		tell_count(plan, "Timers", "SELECT queen.count_timers(");
 	tell_count(plan, "Cron rules", "SELECT count(*) FROM queen.list_cron_rules(");

@@ -63,7 +63,8 @@ look_at(Plan &plan, const std::string &key, bool is_rule)
 	}
 	if (is_rule)
 		plan.tell("Rule", found[0]["cron"]);
-	plan.tell("Due", found[0]["deliver_at"]);
+	if (const OptionalText due = found[0]["deliver_at"].optional())
+		plan.facts.push_back({"Due", *due, true});
 	plan.tell("Message", found[0]["message"]);
 	return found;
 }

@@ -137,6 +137,15 @@ without_blanks(std::string_view text)
 }
 
 std::string
+lower_case(std::string_view text)
+{
+	std::string lower(text);
+
+	std::ranges::transform(lower, lower.begin(), [](unsigned char byte) { return std::tolower(byte); });
+	return lower;
+}
+
+std::string
 abridged(std::string_view text, std::size_t bytes)
 {
 	std::string_view rest = text;

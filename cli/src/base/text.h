@@ -27,6 +27,9 @@ take_prefix(std::string_view &text, char prefix)
 /* Without the white space at its ends. */
 std::string_view without_blanks(std::string_view text);
 
+/* Only the letters of ASCII change. */
+std::string lower_case(std::string_view text);
+
 /* So many digits at the end of an id stand for it where there is little room. */
 inline constexpr std::size_t short_id_digits = 8;
 

@@ -64,6 +64,8 @@ described(const Preview &preview, const std::string &prefix)
 		add(preview.count == std::ssize(preview.sample) ? "  All of them:" : "  For example:");
 	for (const std::string &line : sample_lines(preview.sample))
 		add("    " + line);
+	for (const std::string &warning : preview.warnings)
+		add(warning);
 	if (const std::string &sentence = preview.obstacle.empty() ? preview.effect : preview.obstacle; !sentence.empty())
 		add(sentence);
 	return text;
@@ -214,11 +216,16 @@ Steering::connection()
 	return *connection_;
 }
 
+bool
+Steering::has_person() const
+{
+	return isatty(STDERR_FILENO) != 0 && (has_piped_ids_ || isatty(STDIN_FILENO) != 0);
+}
+
 void
 Steering::get_consent(const Preview &preview) const
 {
-	const bool has_person = isatty(STDERR_FILENO) != 0 && (has_piped_ids_ || isatty(STDIN_FILENO) != 0);
-	const std::unique_ptr<FILE, int (*)(FILE *)> terminal(has_person ? std::fopen("/dev/tty", "re") : nullptr,
+	const std::unique_ptr<FILE, int (*)(FILE *)> terminal(has_person() ? std::fopen("/dev/tty", "re") : nullptr,
 														  std::fclose);
 	char answer[16] = "";
 
@@ -288,7 +295,8 @@ Steering::perform(const std::string &action, bool may_be_idle)
 		return ExitStatus::ok;
 	}
 
-	const Preview preview = preview_action(connection(), action, parameters, time_to_count);
+	const bool may_ask = !arguments_.has("yes") && !arguments_.has("dry-run");
+	Preview preview = preview_action(connection(), action, parameters, time_to_count, may_ask && has_person());
 
 	if (arguments_.has("dry-run"))
 	{
@@ -306,15 +314,20 @@ Steering::perform(const std::string &action, bool may_be_idle)
 	}
 	if (!preview.obstacle.empty())
 		return report(action, minding_nodes(connection(), {may_be_idle, preview.obstacle + " Nothing was changed."}));
-	/* nobody has seen the ids that come through a pipe */
-	if ((preview.needs_consent || (preview.destroys && has_piped_ids_)) && !arguments_.has("yes"))
+	/* nobody has seen the ids that come through a pipe; a script that names its ids only hears of the warnings */
+	if (may_ask &&
+		(preview.needs_consent || (preview.destroys && has_piped_ids_) || (!preview.warnings.empty() && has_person())))
 		get_consent(preview);
-	else if (preview.is_bulk || parameters.contains("merge"))
-		std::fputs(described(preview, "").c_str(), stderr);
+	else
+	{
+		preview.parameters.erase("stakes");
+		if (preview.is_bulk || parameters.contains("merge"))
+			std::fputs(described(preview, "").c_str(), stderr);
+	}
 
 	try
 	{
-		Outcome outcome = run_action(connection(), action, preview.parameters);
+		Outcome outcome = run_action(connection(), action, preview.parameters, time_to_count);
 
 		outcome.succeeded |= may_be_idle && !outcome.is_partial;
 		return report(action, outcome);

@@ -45,6 +45,7 @@ class Steering
 	void print_row(const std::string &action, std::optional<std::int64_t> count, const char *column,
 				   const std::string &text) const;
 	ExitStatus report(const std::string &action, const Outcome &outcome) const;
+	bool has_person() const;
 	void get_consent(const Preview &preview) const;
 
 	const Arguments &arguments_;

@@ -11,6 +11,7 @@
 #include "base/signals.h"
 #include "output/terminal.h"
 #include "output/units.h"
+#include "queries/typed_time.h"
 
 namespace queen::cli
 {
@@ -148,30 +149,10 @@ time_option(Connection &db, const Arguments &arguments, const char *option)
 	if (!text)
 		return text;
 
-	Statement time = Statement("SELECT ").value(*text).sql("::timestamptz");
-
-	try
-	{
-		/* nobody means seconds by "--before 30" */
-		if (text->find_first_not_of("0123456789. ") != std::string::npos)
-			time = Statement("SELECT now() - interval '1 ms' * ").value(arguments.duration(option, {}).count());
-	}
-	catch (const UsageError &)
-	{
-		/* it is no duration, but may be a time */
-	}
-	try
-	{
-		return db.run(time).value().text();
-	}
-	catch (const Error &error)
-	{
-		if (!error.sqlstate.starts_with("22"))
-			throw;
-		throw UsageError(
-			fmt::format("invalid value \"{}\" for option --{}", *text, option),
-			"It must be a time such as \"2026-12-26 14:00\" or today, or a duration with a unit, such as 2h or 7d.");
-	}
+	if (OptionalText time = read_time(db, *text))
+		return time;
+	throw UsageError(fmt::format("invalid value \"{}\" for option --{}", *text, option),
+					 fmt::format("It must be a time such as {}.", time_examples));
 }
 
 MessageSelection

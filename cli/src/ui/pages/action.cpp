@@ -4,7 +4,9 @@
 #include <fmt/format.h>
 
 #include "actions/action.h"
+#include "base/text.h"
 #include "output/terminal.h"
+#include "output/values.h"
 #include "queries/search.h"
 #include "ui/page.h"
 #include "ui/sessions.h"
@@ -39,20 +41,34 @@ parameters_of(const std::vector<Url::Parameter> &given)
 	return parameters;
 }
 
-/* What the confirmation has shown, and over it what was typed there. */
 ActionParameters
-confirmed_parameters(const Url &form)
+typed_into(const Url &form)
 {
-	ActionParameters parameters = parameters_of(parse_parameters(form.find("shown").value_or("")));
+	ActionParameters typed;
 
 	for (auto [name, value] : form.parameters)
 	{
 		/* a browser sends each line break as CR LF */
 		std::erase(value, '\r');
 		if (name != "csrf" && name != "shown" && name != "preview")
-			parameters[name] = value;
+			typed[name] = without_blanks(value);
 	}
-	return parameters;
+	return typed;
+}
+
+/* Those on top prevail. */
+ActionParameters
+merged(ActionParameters top, ActionParameters below)
+{
+	top.merge(below);
+	return top;
+}
+
+Preview
+preview_with(Request &request, const ActionParameters &typed)
+{
+	return preview_action(request.db(), request.required("do"), merged(typed, parameters_of(request.url.parameters)),
+						  request.patience(), true);
 }
 
 void
@@ -72,6 +88,7 @@ data_of(const ActionInput &input, bool has_focus)
 				 {"value", Data::exact(input.value)},
 				 {"help", input.help},
 				 {"has_focus", has_focus},
+				 {"takes_time", input.takes_time},
 				 {"is_multiline", input.is_multiline || input.value.find('\n') != std::string::npos},
 				 {"has_choices", !input.choices.empty()}};
 
@@ -93,7 +110,8 @@ confirmation(const Request &request, const Preview &preview, const Data &problem
 				 {"effect", preview.effect},
 				 {"touches", preview.touches},
 				 {"obstacle", preview.obstacle},
-				 {"destroys", preview.destroys},
+				 {"destroys", preview.destroys || !preview.warnings.empty()},
+				 {"asks_first", preview.asks_first},
 				 {"sql", preview.statement.text().empty() ? "" : preview.statement.shown() + ";"},
 				 {"has_facts", !preview.facts.empty()},
 				 {"has_sample", !preview.sample.empty()},
@@ -103,7 +121,11 @@ confirmation(const Request &request, const Preview &preview, const Data &problem
 				 {"problem", problem}};
 
 	for (const ActionFact &fact : preview.facts)
-		data["facts"].add({{"label", fact.label}, {"value", fact.value}});
+		data["facts"].add({{"label", fact.label},
+						   {"value", fact.is_time ? short_time(fact.value) : fact.value},
+						   {"iso", fact.is_time ? iso_time(fact.value) : ""}});
+	for (const std::string &sentence : preview.warnings)
+		data["warnings_of_action"].add({{"sentence", sentence}});
 	for (const SampleJob &job : preview.sample)
 		data["sample"].add({{"short_id", queries::short_id(job.id)},
 							{"state", job.state},
@@ -112,23 +134,26 @@ confirmation(const Request &request, const Preview &preview, const Data &problem
 							{"error", job.error}});
 	/* the focus would scroll a phone past the sample */
 	for (const ActionInput &input : preview.inputs)
-		data["inputs"].add(data_of(input, preview.sample.empty() && &input == &preview.inputs.front()));
+		data["inputs"].add(
+			data_of(input, (preview.asks_first || preview.sample.empty()) && &input == &preview.inputs.front()));
 	return Response::page("action", preview.title, std::move(data));
 }
 
 /* The confirmation again, with all that was typed, even if that is what the action cannot be previewed with. */
 Response
-confirmation_after(Request &request, const Url &form, Error error)
+confirmation_after(Request &request, const ActionParameters &typed, Error error)
 {
-	const std::string name = request.required("do");
-	const ActionParameters typed = confirmed_parameters(form);
 	Preview preview;
 	Data ignored;
 
-	if (!request.part(ignored,
-					  [&](Data &) { preview = preview_action(request.db(), name, typed, request.patience()); }))
+	if (!request.part(ignored, [&](Data &) { preview = preview_with(request, typed); }))
 	{
-		preview = preview_action(request.db(), name, parameters_of(request.url.parameters), request.patience());
+		preview = preview_with(request, {});
+		/* what it says of other values is not true of these */
+		if (preview.asks_first)
+			preview.effect.clear();
+		std::erase_if(preview.facts,
+					  [&](const ActionFact &fact) { return preview.asks_first || fact.label == "Delay"; });
 		preview.statement = Statement();
 		for (ActionInput &input : preview.inputs)
 			if (typed.contains(input.name))
@@ -151,6 +176,7 @@ carry_out(Request &request, const std::string &name, const ActionParameters &par
 {
 	Connection &connection = request.db();
 	const std::chrono::milliseconds page_limit = connection.time_limit;
+	const std::chrono::milliseconds patience = request.patience();
 	const auto on_notice = connection.on_notice;
 	const std::shared_ptr<void> restore(nullptr, [&](void *) {
 		connection.time_limit = page_limit;
@@ -172,7 +198,7 @@ carry_out(Request &request, const std::string &name, const ActionParameters &par
 	};
 	try
 	{
-		Outcome outcome = run_action(connection, name, parameters);
+		Outcome outcome = run_action(connection, name, parameters, patience);
 
 		log(outcome.sentence);
 		outcome.sentence += warnings;
@@ -191,27 +217,32 @@ Response
 action_page(Request &request)
 {
 	check_mask(request);
-	return confirmation(request, preview_action(request.db(), request.required("do"),
-												parameters_of(request.url.parameters), request.patience()));
+	return confirmation(request, preview_with(request, {}));
 }
 
 Response
 act(Request &request)
 {
-	const std::string name = request.required("do");
 	Url form;
 
 	form.parameters = request.form;
 
-	const ActionParameters parameters = confirmed_parameters(form);
+	const ActionParameters typed = typed_into(form);
+	const ActionParameters shown = parameters_of(parse_parameters(form.find("shown").value_or("")));
+	const ActionParameters parameters = merged(typed, shown);
 
 	check_mask(request, parameters);
 	try
 	{
 		if (form.find("preview"))
-			return confirmation(request, preview_action(request.db(), name, parameters, request.patience()));
+			return confirmation(request, preview_with(request, typed));
+		if (parameters != shown)
+			if (const Preview unseen = preview_with(request, typed);
+				unseen.destroys || unseen.needs_consent || !unseen.warnings.empty())
+				return confirmation(request, unseen,
+									Error("Nothing was changed yet.", "Check what this would do, and confirm again."));
 
-		const Outcome outcome = carry_out(request, name, parameters);
+		const Outcome outcome = carry_out(request, request.required("do"), parameters);
 
 		if (outcome.count > 0)
 			request.session->last_change =
@@ -223,7 +254,7 @@ act(Request &request)
 	{
 		if (error.status == ExitStatus::no_connection || error.status == ExitStatus::interrupted)
 			throw;
-		return confirmation_after(request, form, error);
+		return confirmation_after(request, typed, error);
 	}
 }
 

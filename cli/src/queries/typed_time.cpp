@@ -1,0 +1,58 @@
+/*
+ * typed_time.cpp: a time as a person types it. See typed_time.h.
+ */
+#include "queries/typed_time.h"
+
+#include "base/text.h"
+
+namespace queen::cli::queries
+{
+
+namespace
+{
+
+/* The cast from text makes the server read it after the zone is set. */
+Statement
+time_expression(const std::string &text, const std::string &now)
+{
+	const size_t digits = text.find_first_not_of("0123456789.");
+	const bool begins_with_number = digits > 0 && digits != std::string::npos;
+	const bool is_clock = begins_with_number && digits <= 2 && text[digits] == ':';
+	/* a number alone is no age, since nobody means seconds by "--before 30" */
+	const bool is_age = begins_with_number && text.back() >= 'a' && text.find_first_of(":-/+") == std::string::npos;
+
+	if (!is_age)
+		return Statement().value(text == "now" ? now : is_clock ? "today " + text : text).sql("::text::timestamptz");
+	return Statement()
+		.value(now)
+		.sql("::timestamptz - ")
+		.value(text.ends_with("ago") ? text.substr(0, text.size() - 3) : text)
+		.sql("::interval");
+}
+
+} // namespace
+
+OptionalText
+read_time(Connection &db, std::string_view typed, const OptionalText &now, const OptionalText &zone)
+{
+	const size_t space = zone.value_or("").find(' ');
+	Statement query =
+		Statement("SELECT ").append(time_expression(lower_case(without_blanks(typed)), now.value_or("now")));
+
+	if (zone)
+		query.sql(" FROM set_config('TimeZone', ").value(zone->substr(0, space)).sql(", true)");
+	try
+	{
+		return db.run(query).value().text();
+	}
+	catch (const Error &error)
+	{
+		if (!error.sqlstate.starts_with("22"))
+			throw;
+		if (error.sqlstate == "22023" && space != std::string::npos)
+			return read_time(db, typed, now, zone->substr(space + 1));
+		return std::nullopt;
+	}
+}
+
+} // namespace queen::cli::queries
