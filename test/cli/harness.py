@@ -2,6 +2,7 @@
 import itertools
 import json
 import os
+import pty
 import subprocess
 import sys
 import traceback
@@ -59,6 +60,25 @@ class Database:
 
     def error(self, *arguments, status=1, **options):
         return self.queen(*arguments, status=status, **options).stderr.decode()
+
+
+def ask(db, *arguments, answer, meanwhile=lambda: None):
+    """Runs the program on a terminal, and answers its question. Returns its status and all that it has printed."""
+    pid, terminal = pty.fork()
+    if pid == 0:
+        os.execvpe("sh", ["sh", "-c", *arguments], db.environment)
+    seen = b""
+    try:
+        while not seen.endswith(b"[y/N] "):
+            seen += os.read(terminal, 4096)
+        meanwhile()
+        os.write(terminal, answer)
+        while chunk := os.read(terminal, 4096):
+            seen += chunk
+    except OSError:     # the program has ended
+        pass
+    os.close(terminal)
+    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), seen.decode()
 
 
 def equal(got, expected):

@@ -4,7 +4,6 @@ import csv
 import io
 import json
 import os
-import pty
 import re
 import subprocess
 import tempfile
@@ -12,7 +11,7 @@ import types
 
 import psycopg2
 
-from harness import Pooler, contains, equal, main, test, until
+from harness import Pooler, ask, contains, equal, main, test, until
 
 ABSENT = "01a22986-7a10-7c42-8f6e-a3d9e1c24715"
 HOSTILE = "=1+1<b>'\"\\\x1b[2J\u202e"
@@ -59,25 +58,6 @@ def dead_errors(db, queue="mail", **connection):
 def count(db, *arguments, **options):
     (row,) = db.rows(*arguments, **options)
     return row["count"]
-
-
-def ask(db, *arguments, answer, meanwhile=lambda: None):
-    """Runs the program on a terminal, and answers its question. Returns its status and all that it has printed."""
-    pid, terminal = pty.fork()
-    if pid == 0:
-        os.execvpe("sh", ["sh", "-c", *arguments], db.environment)
-    seen = b""
-    try:
-        while not seen.endswith(b"[y/N] "):
-            seen += os.read(terminal, 4096)
-        meanwhile()
-        os.write(terminal, answer)
-        while chunk := os.read(terminal, 4096):
-            seen += chunk
-    except OSError:     # the program has ended
-        pass
-    os.close(terminal)
-    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), seen.decode()
 
 
 @test
@@ -237,7 +217,7 @@ def run(db):
           ("ready", '{"n": 0, "big": 12345678901234567890.10}', "high"))
     contains(db.error("run", "mail", dead, "--merge", "[1]", status=2), "only a JSON object")
     contains(db.error("run", "mail", dead, "--message", "{oops"), "json")
-    contains(db.error("run", "mail", dead, "--delay", "soon"), "soon")
+    contains(db.error("run", "mail", dead, "--delay", "soon", status=2), "soon")
     db.queen("run", "mail", dead, "--message", json.dumps(HOSTILE))
     equal(db.value("SELECT message FROM queen.dequeue('mail', 1, '1 hour')"), HOSTILE)
     contains(db.error("run", "mail", dead), "is running", "Nothing was changed")

@@ -168,6 +168,12 @@ Arguments::all(const char *option) const
 }
 
 bool
+Arguments::offers(const char *option) const
+{
+	return given_.contains(option);
+}
+
+bool
 Arguments::has(const char *option) const
 {
 	return !given_.at(option).empty();

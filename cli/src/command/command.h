@@ -81,6 +81,9 @@ class Arguments
 	/* words: all but the names of the program and the command. The number of operands is not checked with --help. */
 	Arguments(const Command &command, std::vector<std::string> words);
 
+	/* Does the command have such an option? The others take only those. */
+	bool offers(const char *option) const;
+
 	bool has(const char *option) const;
 	OptionalText text(const char *option) const;
 	std::vector<std::string> all(const char *option) const;

@@ -295,7 +295,7 @@ Steering::perform(const std::string &action, bool may_be_idle)
 		return ExitStatus::ok;
 	}
 
-	const bool may_ask = !arguments_.has("yes") && !arguments_.has("dry-run");
+	const bool may_ask = arguments_.offers("yes") && !arguments_.has("yes") && !arguments_.has("dry-run");
 	Preview preview = preview_action(connection(), action, parameters, time_to_count, may_ask && has_person());
 
 	if (arguments_.has("dry-run"))
