@@ -95,4 +95,18 @@ async function onCluster(t) {
 
 testWithCluster("the cluster's page has no serious finding, and a proxy serves a reader masked pages", onCluster);
 
+test('nor has a confirmation that warns of what is typed', async (t) => {
+  t.sql(`SELECT queen.push('orders', jsonb_build_object('order', n)) FROM generate_series(1, 30) n; SELECT queen.subscribe('orders', 'billing');
+    SELECT queen.declare_cron('mail', 'nightly', '@every 24h', '1'), count(*) FROM queen.enqueue_flow('[
+      {"queue": "mail", "name": "a", "message": 1}, {"queue": "books", "message": 2, "needs": ["a"], "headers": {"queen_type": "${LONG}"}}]')`);
+  for (const [action, field, text] of [['configure&queue=orders&option=retention', 'value', '0'],
+    ['move-group&queue=orders&group=billing', 'position', '2999-01-01'], ['cancel-jobs&queue=mail&all=yes']]) {
+    const page = await t.open(`/action?do=${action}`, { timezoneId: 'Europe/Berlin' });
+
+    if (field) await page.locator(`#input-${field}`).fill(text);
+    await page.locator('#action:not([aria-busy=true]) .consequence').first().waitFor();
+    assert.deepEqual(await findings(page), []);
+  }
+});
+
 main();

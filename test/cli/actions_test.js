@@ -51,7 +51,7 @@ test('jobs', async (t) => {
   await act(page, 'cancel-job', { queue, id }, { touches: '1 job', sql: `SELECT queen.cancel_job('mail', '${id}');` });
   assert.equal(states(t, '"later"'), '');
   t.sql("SELECT queen.dequeue('mail', visibility => '1 hour')");
-  await act(page, 'cancel-jobs', { queue, key: 'big' }, { touches: '1 job (1 running)', fill: { force: 'yes' }, sql: /key => 'big'.*force => true/ });
+  await act(page, 'cancel-jobs', { queue, key: 'big' }, { touches: '1 job (1 running)', fill: { force: 'yes' }, sql: /force => true.*key => 'big'/ });
   assert.equal(t.sql("SELECT count FROM queen.count_jobs('mail', 'running')"), '0');
   assert.equal(states(t, '{}'), 'dead\ndead');
 });
@@ -104,7 +104,7 @@ test('queues, groups and keys', async (t) => {
   assert.equal(t.sql("SELECT options -> 'max_in_flight' FROM queen.describe_queues('mail')"), '9');
   await act(page, 'limit', { queue: 'mail' }, { fill: { key: 'big', max_in_flight: '10' }, sql: '\'big\', \'{"max_in_flight_per_key": 10}\'' });
   assert.equal(t.sql("SELECT options FROM queen.list_key_limits('mail')"), '{"rate_limit_per_key": 7, "max_in_flight_per_key": 10}');
-  await act(page, 'limit', { queue: 'mail', key: 'big' }, { fill: { rate_limit: 'default' }, sql: '"max_in_flight_per_key": 10, "rate_limit_per_key": null' });
+  await act(page, 'limit', { queue: 'mail', key: 'big' }, { fill: { rate_limit: 'default' }, sql: '"max_in_flight_per_key": 10, "rate_interval_per_key": null, "rate_limit_per_key": null' });
   assert.equal(t.sql("SELECT options FROM queen.list_key_limits('mail')"), '{"max_in_flight_per_key": 10}');
   await act(page, 'create-queue', {}, { fill: { queue: 'sms' }, sql: "SELECT queen.create_queue('sms', 'work');" });
   assert.equal(t.sql("SELECT kind FROM queen.describe_queues('sms')"), 'work');

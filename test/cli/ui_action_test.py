@@ -105,7 +105,7 @@ def inputs(db):
         for typed in ({"message": '{"n": </textarea>'}, {"message": '{"n": 8}', "delay": "soon"}):
             refused = visitor.confirm(target, **typed)
             equal(refused.status, 422)
-            contains(refused.text, "invalid input syntax", typed["message"])
+            contains(refused.text, 'invalid value "soon"' if "delay" in typed else "invalid input syntax", typed["message"])
         equal(dead(db), 1)
 
         message = {"text": "ü\u202e" * 500000}
