@@ -96,7 +96,7 @@ test('dead_retention and keep_finished', async (t) => {
 
   const page = await open(t, 'configure', { queue: 'mail', option: 'dead_retention' });
 
-  assert.match(await type(page, 'value', '1d'), /5 dead letters 4 Old, 1 without a type.*1 other job will die.*Bind/);
+  assert.match(await type(page, 'value', '1d'), /5 dead letters to delete now 4 Old, 1 without a type.*1 other job will die.*Bind/);
   await succeed(page);
   await cleanUp(t, () => jobs(t, 'dead') === '3');
   await page.goto(address('configure', { queue: 'mail', option: 'keep_finished' }));

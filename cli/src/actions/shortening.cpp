@@ -127,6 +127,7 @@ look_at_shortening(Plan &plan, const std::string &option, const std::map<std::st
 	else
 		look_at_old_messages(
 			plan, ranges_to_delete(plan, options.at("completed_retention"), options.at("group_expiry")), option);
+	plan.touches += " to delete now";
 	plan.stakes[option] = plan.with_margin(plan.count);
 	plan.destroys = plan.needs_consent = true;
 	if (!earlier.empty())
