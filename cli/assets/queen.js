@@ -204,7 +204,8 @@ function replaceRegion(region, fresh) {
   const focused = region.contains(document.activeElement) && document.activeElement;
   const heir = focused && successor(focused, region, fresh);
   for (const [details, next] of pairs("details")) next.open = details.open;
-  for (const [field, next] of pairs("input:not([type=hidden]), select, textarea")) next.replaceWith(field);
+  for (const [field, next] of pairs("input:not([type=hidden]), select, textarea"))
+    if (!selected || !selected.contains(field)) next.replaceWith(field);
   if (selected) sameText.replaceWith(selected);
 
   live.sources.set(region.id, source);

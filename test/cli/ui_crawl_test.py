@@ -49,14 +49,15 @@ def read_only(db):
 
 @test
 def read_only_form(db):
-    """with --read-only, a form with a valid CSRF token is refused too"""
+    """with --read-only, a form with a valid CSRF token is refused too, as is its preview"""
     fill(db)
     add_role(db, "ann", "grant_admin(%s)")
     with Site(db, "--read-only", "--login") as site:
         visitor = site.visitor("ann")
-        answer = visitor.post(PAUSE, {"csrf": visitor.get("/").field("csrf"), "shown": "queue=mail"})
-        contains(answer.text, "these pages are read-only")
-        equal((answer.status, is_paused(db)), (403, False))
+        for more in {}, {"preview": "yes"}:
+            answer = visitor.post(PAUSE, {"csrf": visitor.get("/").field("csrf"), "shown": "queue=mail", **more})
+            contains(answer.text, "these pages are read-only")
+            equal((answer.status, is_paused(db)), (403, False))
 
 
 @test
