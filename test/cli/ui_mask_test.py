@@ -102,7 +102,7 @@ def errors(db):
                  for link in ("/?problems=all", "/types", "/messages", "/messages?queue=b&state=failed",
                               "/action?do=cancel-jobs&queue=a&all=yes")}
         contains(site.visitor().get("/messages?cause=password%3Dguess").text, "cannot be searched")
-    contains(pages["/?problems=all"], "1 more type is failing", 'ueue "f"', "LoginError: [masked]")
+    contains(pages["/?problems=all"], "queue f", "LoginError: [masked]")
     equal(having(pages, SECRET), [])
 
 

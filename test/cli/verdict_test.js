@@ -73,7 +73,7 @@ test('there is no verdict on what queen has not seen', async (t) => {
   assert.match(await verdictFor('postgres'), /All is well/);
   assert.match(await verdictFor('of_mail'), /not all is known This role sees only some queues/);
   assert.match(await verdictFor('no_charts'), /not all is known A part of this page could not be read/);
-  await t.connect('locker')('BEGIN; LOCK queen.cron_runs; SELECT 1');
+  await t.connect('locker')('BEGIN; REINDEX INDEX queen.cron_runs_open_idx; SELECT 1');
   assert.match(await verdictFor('postgres'), /^Needs attention 1 Some problems could not be looked for/);
 });
 

@@ -173,8 +173,8 @@ sql(q{SELECT queen.drop_queue(name) FROM queen.queues WHERE name <> 'reports'; S
 advance_clock(600);
 sql(q{SELECT queen.collect(); SELECT queen.dismiss_problem('lost' || n, 'no_consumer') FROM generate_series(1, 2) n});
 is(sql(q{SELECT queue FROM queen.stat_problems(max_rows => 1, options => '{"with_dismissed": true}')}), 'lost3', 'dismissed problems come last');
-$slow->query_safe('BEGIN; LOCK queen.cron_runs');
-is(sql(q{SELECT string_agg(code, ' ') FROM queen.list_problems() WHERE code ~ 'cron|incomplete'}), 'incomplete_statistics', 'a table that could not be read is no good news');
+$slow->query_safe('BEGIN; REINDEX INDEX queen.cron_runs_open_idx');
+is(sql(q{SET lock_timeout = '5 s'; SELECT string_agg(code, ' ') FROM queen.list_problems() WHERE code ~ 'cron|incomplete'}), 'incomplete_statistics', 'a table that could not be read is no good news');
 $slow->quit;
 
 resume_clock();
