@@ -10,9 +10,10 @@ def test(site: Site) -> None:
     p = proxy.proxy()
     join(p, servers)
     nodes = [server.session() for server in servers]
-    p.rows("SELECT create_queue('mail', 'work'); SELECT enqueue('mail', '1') FROM generate_series(1, 60)")
+    p.rows("SELECT create_queue('mail', 'work')")
 
     def bury(node: int) -> None:
+        nodes[node].rows("SELECT queen.enqueue('mail', '1')")
         nodes[node].rows("SELECT queen.fail(message_id, receipt) FROM queen.dequeue('mail')")
         nodes[node].rows("SELECT queen.collect()")
 

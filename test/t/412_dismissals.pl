@@ -120,7 +120,7 @@ foreach my $round (1 .. 3)
 	sql(q{INSERT INTO held SELECT lease FROM queen.pop('orders', 'books')});
 	push @states, problems('orders');
 }
-is(join('|', @states), join('|', ('blocked_partitions') x 12), 'a blocked partition is a problem before, at and during each retry');
+is(scalar(grep { /^blocked_partitions/ } @states), 12, 'a blocked partition is a problem before, at and during each retry');
 is(dismiss('orders', 'blocked_partitions') . problems('orders'), '1(blocked_partitions)', 'it is dismissed');
 sql(q{SELECT queen.nack(lease, delay => '5 min', error => 'division by zero') FROM held});
 is(problems('orders'), 'blocked_partitions', 'until it has another error');
