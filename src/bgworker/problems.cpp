@@ -19,6 +19,7 @@
 #include "monitor/queue_problems.h"
 #include "monitor/space_problems.h"
 #include "monitor/type_problems.h"
+#include "monitor/visible_errors.h"
 #include "server/calls/call_site.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
@@ -198,14 +199,24 @@ add_queues(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const QueueRow &onl
 	return left_out;
 }
 
+/* The bits of an error would let a role that may not read it check a guess. */
+const char *
+as_seen(const Problem &problem)
+{
+	Dismissal seen = dismissal_of(problem);
+
+	if (seen.errors != 0 && !may_see_errors(problem.tenant, problem.queue))
+		seen.errors = PG_UINT64_MAX;
+	return dismissal_as_text(seen);
+}
+
 void
 put_problem(FunctionCallInfo fcinfo, const Problem &problem, int64 total)
 {
-	put_row(fcinfo,
-			{severity_names[(int) problem.severity], problem.code, problem.tenant, problem.queue, problem.group,
-			 null_if(problem.since == 0, problem.since), problem.message, problem.detail, problem.hint, total,
-			 problem.subject, datum_cell(uuid_to_datum(problem.message_id), problem.message_id == core::Uuid{}),
-			 problem.is_dismissed, problem.queue != nullptr ? dismissal_as_text(dismissal_of(problem)) : nullptr});
+	put_row(fcinfo, {severity_names[(int) problem.severity], problem.code, problem.tenant, problem.queue, problem.group,
+					 null_if(problem.since == 0, problem.since), problem.message, problem.detail, problem.hint, total,
+					 problem.subject, datum_cell(uuid_to_datum(problem.message_id), problem.message_id == core::Uuid{}),
+					 problem.is_dismissed, problem.queue != nullptr ? as_seen(problem) : nullptr});
 }
 
 } // namespace

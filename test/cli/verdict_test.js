@@ -55,6 +55,21 @@ test('a cause that arises between the confirmation and the click is not dismisse
   assert.equal(t.sql('SELECT count(*) FROM queen.dismissals'), '0');
 });
 
+test('the confirmation and the list of dismissed problems keep a masked error hidden', async (t) => {
+  for (const mask of ['passw', 'errors']) {
+    t.sql(retries('mail', mask, 5, 'LoginError: password=hunter2') + COLLECT);
+    const page = await t.open('/', { ...AT_ONCE, args: ['--mask', mask] });
+
+    await button(page, 'is failing', 'Dismiss').click();
+    await page.waitForURL(/action/);
+    assert.doesNotMatch(await page.content(), /hunter2/);
+    await succeed(page);
+    await page.goto('/?dismissed=all');
+    assert.match(await textOf(page, '#attention'), /has failing jobs/);
+    assert.doesNotMatch(await page.content(), /hunter2/);
+  }
+});
+
 test('what is critical comes before any number of failing types', async (t) => {
   t.sql(`SELECT queen.enqueue('lost', '1'); UPDATE queen.messages SET enqueued_at = now() - interval '1 hour';
     ${Array.from({ length: 12 }, (_, n) => retries('mail', `T${n}`, 5, 'boom')).join('')} ${COLLECT}`);

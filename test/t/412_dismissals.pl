@@ -71,6 +71,8 @@ $seen = as_seen('mail');
 fail_jobs('mail', $_, 'timeout') for 'B', 'C';
 is(dismiss('mail', 'failing_jobs', qq{options => '{"as_seen": "$seen"}'}), 1, 'nor is another problem');
 like(problems('mail'), qr/^failing_jobs C, \(/, '... which stays');
+is(sql(q{CREATE ROLE watcher IN ROLE pg_monitor; SET ROLE watcher; SELECT as_seen ~ '-f{16}$' FROM queen.stat_problems('mail') WHERE subject = 'C'}), 't',
+	'as_seen says nothing of an error that the role may not read');
 foreach my $bad ('""', '"abc"', qq{"$seen x"}, 'null')
 {
 	like(($node->psql('postgres', qq{SELECT queen.dismiss_problem('mail', 'failing_jobs', options => '{"as_seen": $bad}')}))[2],
