@@ -1,4 +1,4 @@
-# Makefile: builds the program queen. It needs no server, and of the extension only its version and one header.
+# Makefile: builds the program queen. It needs no server, and of the extension only its version, one header and the list of options.
 #
 #   make           ../build/cli/queen, its manual page and its completion
 #   make install   into PREFIX, which is /usr/local (DESTDIR works); also uninstall
