@@ -50,9 +50,9 @@ as_meant(Url url)
 {
 	const std::string typed = " " + url.find("typed").value_or("") + " ";
 
-	for (auto &[name, value] : url.parameters)
-		if (typed.find(" " + name + " ") != std::string::npos)
-			value = std::string(without_blanks(value));
+	for (Url::Parameter &field : url.parameters)
+		if (typed.find(" " + field.first + " ") != std::string::npos)
+			field.second = std::string(without_blanks(field.second));
 	return url.with("typed", std::nullopt);
 }
 
