@@ -57,7 +57,7 @@ def fields(db):
     pages = everything(db, "--mask", "token, PASSW")
     equal(having(pages, SECRET), [])
     equal({link.partition("?")[0] for link in having(pages, "in plain sight")},
-          {"/messages", "/message", "/dead", "/dead/download", "/schedules", "/action"})
+          {"/messages", "/message", "/dead", "/dead/download", "/schedules", "/cron", "/action"})
     contains(pages["/messages"], "PasswordJob", "no account")
     letter = json.loads(pages["/dead/download?queue=mail&format=ndjson"].splitlines()[0])
     equal(letter["message"]["arguments"], [{**FIELDS, "user": {"Password_1": "[masked]"}, "url": "[masked]"}])
