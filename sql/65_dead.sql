@@ -23,7 +23,7 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PAT
 COMMENT ON FUNCTION queen.search_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer, bigint[]) IS
 'Returns the dead letters that match all given filters, oldest first. A consumer sees those of the groups that its grants cover. An unknown queue raises 42704, unless timers have left dead letters for it.
 
-"cause" is exactly as queen.list_dead_causes shows it, and "error" a substring of the last error, in any letter case. "since" (inclusive) and "before" apply to dead_at. dead_ids selects single letters. consumer_group and "partition" need a log queue, and "key" a work queue (42809). Content filters and paging are as in queen.list_jobs.
+"cause" is exactly as queen.list_dead_causes shows it, and "error" a substring of the last error. "since" (inclusive) and "before" apply to dead_at. dead_ids selects single letters. consumer_group and "partition" need a log queue, and "key" a work queue (42809). Content filters and paging are as in queen.list_jobs.
 
 enqueued_at is when the message was sent. A timer''s dead letter has a timer_key, and no group or offset. A dead_id is assigned before the commit, so a lower one can appear later.';
 
