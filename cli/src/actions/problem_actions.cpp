@@ -1,6 +1,8 @@
 /*
  * problem_actions.cpp: dismissing a problem, and undoing that.
  */
+#include <algorithm>
+
 #include <fmt/format.h>
 
 #include "actions/plan.h"
