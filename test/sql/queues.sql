@@ -175,7 +175,7 @@ RESET queen.flush_timeout;
 -- Settings.
 SELECT name, boot_val, unit, context, vartype, min_val, max_val FROM pg_settings
 WHERE name LIKE 'queen.%' AND name NOT IN ('queen.hotlist_size', 'queen.hotlist_window_batch', 'queen.limits_size', 'queen.state_groups', 'queen.state_queues',
-	'queen.state_consumers', 'queen.state_job_types', 'queen.throughput_size', 'queen.partition_cache_size', 'queen.dedup_size', 'queen.max_databases') -- 030, 062, 092, 162, 163, 174, 184, 247 and 250 look at these, which are set at the start
+	'queen.state_consumers', 'queen.state_job_types', 'queen.partition_cache_size', 'queen.dedup_size', 'queen.max_databases') -- 030, 062, 092, 162, 163, 174, 184, 247 and 250 look at these, which are set at the start
 ORDER BY name COLLATE "C";
 -- The server's own words differ from version to version.
 SELECT left(attempt, 6) AS sqlstate FROM attempt('SET queen.flush_timeout = -1');
