@@ -1,4 +1,4 @@
-"""Known jobs against the charts, the CLI and the metrics, on a server whose clocks the test moves. SEED picks the jobs."""
+"""Known jobs against the charts, the CLI and the metrics, with clocks that the test moves. SEED picks the jobs."""
 # tier: more
 import collections
 import datetime
