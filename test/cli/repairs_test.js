@@ -3,7 +3,7 @@
 'use strict';
 
 const { assert, literal, main, test, until } = require('./browser');
-const { HOSTILE, confirm, deaths, retries, rowsOf, textOf } = require('./looks');
+const { HOSTILE, confirm, deaths, retries, rowsOf, succeed, textOf } = require('./looks');
 
 const link = (within, name) => within.getByRole('link', { name, exact: true });
 
@@ -43,7 +43,10 @@ test('a group is moved', async (t) => {
   const page = await t.open('/queue?name=orders');
 
   for (const [position, lag] of [['end', '0'], ['beginning', '3'], ['2200-01-01', '0']]) {
-    await confirm(page, link(page.locator('#groups'), 'Move'), { position });
+    await link(page.locator('#groups'), 'Move').click();
+    await page.locator('#input-position').fill(position);
+    await page.locator('#action:not([aria-busy=true])').waitFor();
+    await succeed(page);
     assert.equal(t.sql("SELECT lag FROM queen.list_groups('orders')"), lag);
   }
 });
