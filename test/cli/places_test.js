@@ -16,6 +16,8 @@ const isWell = (page) => page.locator('[data-verdict]').isVisible();
 // An action that would have its effect again if it were repeated.
 const RULE = "SELECT queen.create_queue('orders', 'log'); SELECT queen.declare_cron('orders', 'yearly', '0 0 1 1 *', '1')";
 const RUN = '/action?do=run-cron&queue=orders&timer=yearly';
+const IN_DOUBT = 'The action may or may not have been done.';
+const SENT_BEFORE = 'This form was sent before, and may have been carried out then.';
 const runs = (t) => Number(t.sql("SELECT count(*) FROM queen.peek('orders')"));
 
 // A proxy with TLS for the path /queen/. Returns { url, start(args), losesAnswers }.
@@ -93,47 +95,74 @@ for (const stripsPrefix of [false, true])
     assert.deepEqual(await page.context().cookies(), []);
   });
 
-test('an action whose answer a proxy has lost is not done again by a reload, but by a new confirmation', async (t) => {
-  t.sql(RULE);
-  const proxy = await startProxy(t, { stripsPrefix: true });
-  const page = await t.visitor({ ignoreHTTPSErrors: true });
+// With a script the confirmation stays, and its button sends the form again. Without one, a reload does.
+for (const javaScriptEnabled of [true, false]) {
+  const mode = javaScriptEnabled ? 'with a script' : 'without a script';
+  const send = (page) => page.locator('#action button.primary').click();
+  const sendAgain = (page) => (javaScriptEnabled ? send(page) : page.reload());
 
-  await page.goto((await proxy.start([])).address);
-  await page.goto(proxy.url + RUN);
-  proxy.losesAnswers = true;
-  await page.locator('#action button.primary').click();
-  await page.getByText('Service Unavailable').waitFor();
-  proxy.losesAnswers = false;
-  await page.reload();
-  assert.match(await textOf(page, 'main'), /sent before, and may have been carried out/);
-  assert.equal(runs(t), 1);
-  await page.goto(proxy.url + RUN);
-  assert.deepEqual([(await press(page))[0], runs(t)], [true, 2]);
-});
+  test(`an action whose answer a proxy has lost is repeated only by a new confirmation, ${mode}`, async (t) => {
+    t.sql(RULE);
+    const proxy = await startProxy(t, { stripsPrefix: true });
+    const page = await t.visitor({ ignoreHTTPSErrors: true, javaScriptEnabled });
 
-test('a crash of the database during an action leaves it in doubt, and a reload does not repeat it', async (t) => {
-  t.sql(RULE);
-  const page = await t.open(RUN);
+    await page.goto((await proxy.start([])).address);
+    await page.goto(proxy.url + RUN);
+    proxy.losesAnswers = true;
+    await send(page);
+    await page.getByText(javaScriptEnabled ? IN_DOUBT : 'Service Unavailable').waitFor();
+    proxy.losesAnswers = false;
+    await sendAgain(page);
+    await page.getByText(SENT_BEFORE).waitFor();
+    assert.equal(runs(t), 1);
+    await page.goto(proxy.url + RUN);
+    assert.deepEqual([(await press(page))[0], runs(t)], [true, 2]);
+  });
 
-  await interruptCommit(t, page, () => pgCtl('restart', '-m', 'immediate'));
-  await page.getByText('The action may or may not have been done.').waitFor();
-  assert.equal(runs(t), 1);
-  await page.reload();
-  assert.match(await textOf(page, 'main'), /sent before, and may have been carried out/);
-  assert.equal(runs(t), 1);
-});
+  test(`an action during which the database crashes is in doubt, and is not repeated, ${mode}`, async (t) => {
+    t.sql(RULE);
+    const page = await t.open(RUN, { javaScriptEnabled });
 
-test('an action that finds the database down says that nothing was changed, and can be sent again', async (t) => {
-  t.sql(RULE);
-  const page = await t.open(RUN);
+    await interruptCommit(t, page, () => pgCtl('restart', '-m', 'immediate'));
+    await page.getByText(IN_DOUBT).waitFor();
+    assert.equal(runs(t), 1);
+    await sendAgain(page);
+    await page.getByText(SENT_BEFORE).waitFor();
+    assert.equal(runs(t), 1);
+  });
 
-  pgCtl('stop');
-  await page.locator('#action button.primary').click();
-  await page.getByText('Nothing was changed.').waitFor().finally(() => pgCtl('start'));
-  assert.equal(runs(t), 0);
-  await page.reload();
-  assert.deepEqual([await page.locator('#flash.ok').count(), runs(t)], [1, 1]);
-});
+  test(`an action that finds the database down says that nothing was changed, and can be sent again, ${mode}`, async (t) => {
+    t.sql(RULE);
+    const page = await t.open(RUN, { javaScriptEnabled });
+
+    pgCtl('stop');
+    await send(page);
+    await page.getByText('Nothing was changed.').waitFor().finally(() => pgCtl('start'));
+    assert.equal(runs(t), 0);
+    await sendAgain(page);
+    await page.locator('#flash.ok').waitFor();
+    assert.equal(runs(t), 1);
+  });
+
+  test(`an action during which queen ui is killed is in doubt, and the next login does not repeat it, ${mode}`, async (t) => {
+    const environment = { QUEEN_UI_TOKEN: 'the same after a restart' };
+
+    t.sql(RULE);
+    const server = await t.serve([], environment);
+    const page = await t.visitor({ baseURL: server.origin, javaScriptEnabled });
+
+    await page.goto(`${RUN}&token=${environment.QUEEN_UI_TOKEN}`);
+    await interruptCommit(t, page, () => server.stop('SIGKILL'));
+    if (javaScriptEnabled) await page.getByText(IN_DOUBT).waitFor();
+    await t.serve(['--listen', new URL(server.origin).port], environment);
+    await sendAgain(page);
+    if (!javaScriptEnabled) await page.getByText('it may have been carried out then').waitFor();
+    await page.getByLabel('Token').fill(environment.QUEEN_UI_TOKEN);
+    await page.getByRole('button', { name: 'Log in' }).click();
+    await page.locator('#action').waitFor();
+    assert.equal(runs(t), 1);
+  });
+}
 
 test("an action's outcome outlasts the page that waits for the database", async (t) => {
   t.sql(RULE);
@@ -145,24 +174,6 @@ test("an action's outcome outlasts the page that waits for the database", async 
   await page.goto('/').finally(() => pgCtl('start'));
   await page.getByRole('heading', { name: 'Overview' }).waitFor();
   assert.match(await textOf(page, 'main'), /The rule's message was sent/);
-});
-
-test('after queen ui was killed during an action, neither a reload nor the login repeats it', async (t) => {
-  const environment = { QUEEN_UI_TOKEN: 'the same after a restart' };
-
-  t.sql(RULE);
-  const server = await t.serve([], environment);
-  const page = await t.visitor({ baseURL: server.origin });
-
-  await page.goto(`${RUN}&token=${environment.QUEEN_UI_TOKEN}`);
-  await interruptCommit(t, page, () => server.stop('SIGKILL'));
-  await t.serve(['--listen', new URL(server.origin).port], environment);
-  await page.reload();
-  await page.getByText('it may have been carried out then').waitFor();
-  await page.getByLabel('Token').fill(environment.QUEEN_UI_TOKEN);
-  await page.getByRole('button', { name: 'Log in' }).click();
-  await page.locator('#action').waitFor();
-  assert.equal(runs(t), 1);
 });
 
 test('no answer to a masked page has a secret, also in the previews of what is typed', async (t) => {
