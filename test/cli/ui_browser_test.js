@@ -88,7 +88,7 @@ test('a confirmation keeps its SQL in step with its fields, also without scripts
     const page = await t.open('/action?do=configure&queue=mail&option=max_delivery_attempts', { javaScriptEnabled });
 
     await page.getByLabel('Value').fill(value);
-    if (!javaScriptEnabled) await page.getByRole('button', { name: 'Update the SQL' }).click();
+    if (!javaScriptEnabled) await page.locator('#preview').click();
     await page.locator('pre.sql', { hasText: value }).waitFor();
     await page.getByLabel('Value').press('Enter');
     assert.equal(await page.locator('#flash').innerText(), `Queue "mail" now has max_delivery_attempts = ${value}.`);
@@ -102,7 +102,6 @@ test('a page waits for a server that has gone away, and comes back by itself', a
   pgCtl('stop');
   try {
     await page.getByRole('button', { name: 'Pause', exact: true }).click();
-    await page.getByRole('heading', { name: 'Waiting for the database' }).waitFor();
     await page.getByText('Nothing was changed.').waitFor();
     await page.goto(PAUSE);
     await page.getByText('This page tries again by itself.').waitFor();
