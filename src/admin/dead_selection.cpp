@@ -187,7 +187,8 @@ dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot)
 	for (const Name cause : {selection->cause, selection->filter.cause})
 		if (cause.data != nullptr && !error_has_cause(dead_error(slot), cause))
 			return false;
-	if (selection->error != nullptr && !error_contains(dead_error(slot), selection->error))
+	if (!error_contains(dead_error(slot), selection->error) ||
+		!error_contains_in_any_case(dead_error(slot), selection->filter.error))
 		return false;
 	return filter_match_slot(&selection->filter, &columns, slot);
 }

@@ -409,7 +409,8 @@ read_open_version(JobWalk *walk, Job *job)
 bool
 has_error(const JobChoice *choice, const Job *job)
 {
-	return choice->error == nullptr || error_contains(job->last_error, choice->error);
+	return error_contains(job->last_error, choice->error) &&
+		   error_contains_in_any_case(job->last_error, choice->filter.error);
 }
 
 bool

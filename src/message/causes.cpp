@@ -79,20 +79,34 @@ error_has_cause(Datum error, Name cause)
 bool
 error_contains(Datum error, const text *part)
 {
-	if (error == 0)
-		return false;
+	if (part == nullptr || error == 0)
+		return part == nullptr;
+
+	text *whole = DatumGetTextPP(error);
+	const Datum at = DirectFunctionCall2Coll(textpos, C_COLLATION_OID, PointerGetDatum(whole), PointerGetDatum(part));
+
+	if (PointerGetDatum(whole) != error)
+		pfree(whole);
+	return DatumGetInt32(at) > 0;
+}
+
+bool
+error_contains_in_any_case(Datum error, const text *part)
+{
+	if (part == nullptr || error == 0)
+		return part == nullptr;
 
 	const Oid collation = collation_for_case(part);
 	text *whole = DatumGetTextPP(error);
 	const Datum within = DirectFunctionCall1Coll(lower, collation, PointerGetDatum(whole));
-	const Datum wanted = DirectFunctionCall1Coll(lower, collation, PointerGetDatum(part));
-	const int32 at = DatumGetInt32(DirectFunctionCall2Coll(textpos, C_COLLATION_OID, within, wanted));
+	text *wanted = DatumGetTextPP(DirectFunctionCall1Coll(lower, collation, PointerGetDatum(part)));
+	const bool is_found = error_contains(within, wanted);
 
-	pfree(DatumGetPointer(wanted));
+	pfree(wanted);
 	pfree(DatumGetPointer(within));
 	if (PointerGetDatum(whole) != error)
 		pfree(whole);
-	return at > 0;
+	return is_found;
 }
 
 CauseGroup

@@ -17,8 +17,9 @@ core::ErrorCause cause_of_error(Datum error);
 
 bool error_has_cause(Datum error, Name cause);
 
-/* In any letter case. False for 0. Keeps no memory. */
+/* True for a null part, and otherwise false for 0. These keep no memory. */
 bool error_contains(Datum error, const text *part);
+bool error_contains_in_any_case(Datum error, const text *part);
 
 /* Both are padded with zeros. */
 struct CauseKey

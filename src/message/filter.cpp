@@ -133,6 +133,11 @@ take_computed_headers(Filter *filter, bool has_errors)
 	{
 		filter->cause = take_string(filter, "queen_cause");
 		filter->needs_cause = filter->cause.data != nullptr || take_flag(filter, "queen_cause", true);
+		if (const Name part = take_string(filter, "queen_error"); part.data != nullptr)
+			filter->error = cstring_to_text_with_len(part.data, part.size);
+		if (filter->error != nullptr && VARSIZE_ANY_EXHDR(filter->error) == 0)
+			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("queen_error must not be empty"),
+							errhint("Pass a part of the error, such as \"timeout\".")));
 	}
 	/* or it would leave out the messages that have no headers */
 	if (filter->headers != given && JB_ROOT_COUNT(filter->headers) == 0)
@@ -442,7 +447,8 @@ filter_is_whole_key(const Filter *filter)
 {
 	return filter->key != nullptr && filter->ids.table == nullptr && filter->containing == nullptr &&
 		   filter->headers == nullptr && filter->type.data == nullptr && !filter->is_untyped &&
-		   filter->id_suffix == nullptr && !filter->needs_cause && filter->matching == nullptr;
+		   filter->id_suffix == nullptr && !filter->needs_cause && filter->error == nullptr &&
+		   filter->matching == nullptr;
 }
 
 bool

@@ -27,12 +27,13 @@ struct Filter
 	const char *partition;
 	const char *key;
 	Jsonb *containing;
-	Jsonb *headers; /* without the members that the next five stand for */
+	Jsonb *headers; /* without the members that the next six stand for */
 	Name type;
 	bool is_untyped;
 	const char *id_suffix;
-	Name cause; /* the caller tests these two */
+	Name cause; /* the caller tests these three */
 	bool needs_cause;
+	const text *error;		  /* a part of it, in any letter case */
 	struct varlena *matching; /* a jsonpath */
 	Jsonb *vars;
 	bool binds_type; /* the path has $queen_type or $queen_id, which vars leaves to us */
@@ -65,7 +66,7 @@ struct FilterArguments
 	 */
 	const char *everything_hint = nullptr;
 
-	bool has_errors = false; /* otherwise queen_cause is a header like any other */
+	bool has_errors = false; /* otherwise queen_cause and queen_error are headers like any other */
 };
 
 /* Check the arguments, and copy them into the current memory context. */

@@ -33,10 +33,11 @@ def count(db, *arguments):
 
 @test
 def typed(db):
-    """errors and states match in any letter case, and a running job shows its progress in place of an old error"""
+    """states match in any letter case, unlike errors, and a running job shows its progress in place of an old error"""
     add(db, "A", 2, "fail", "Disk full")
     add(db, "A", 1, "fail", "no")
-    equal(len(db.rows("ls", "q", "--state", " Dead", "--priority", "Medium", "--error", "disk FULL")), 2)
+    equal(len(db.rows("ls", "q", "--state", " Dead", "--priority", "Medium", "--error", "Disk")), 2)
+    equal(db.rows("ls", "q", "--error", "disk"), [])
     db.sql("SELECT queen.enqueue('q', '7', headers => %s)",
            json.dumps({"queen_progress": {"at": 1e14, "done": 0.5, "total": 1000, "text": "rows"}}))
     db.sql("SELECT queen.retry(message_id, receipt, '0', 'timeout') FROM queen.dequeue('q')")

@@ -159,7 +159,6 @@ criteria_of(Plan &plan)
 	return Statement()
 		.named("key", plan.optional("key"))
 		.append(content.content_arguments())
-		.named("error", plan.optional("error"))
 		.named("priority", plan.optional("priority"));
 }
 

@@ -235,7 +235,6 @@ JobFollower::look(Connection &db) const
 			.value(following_.queue)
 			.sql(", s")
 			.named("key", selection.key)
-			.named("error", selection.error)
 			.named("priority", selection.priority)
 			.append(selection.content_arguments())
 			.sql(", max_rows => CASE WHEN s IN ('scheduled', 'ready', 'running', 'retrying', 'waiting') THEN ")

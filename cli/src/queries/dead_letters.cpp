@@ -21,16 +21,16 @@ struct Filter
 };
 
 constexpr Filter known_filters[] = {
-	{"cause", "cause"}, {"error", "error"}, {"group", "consumer_group"}, {"partition", "partition"},
-	{"key", "key"},		{"since", "since"}, {"before", "before"},
+	{"cause", "cause"}, {"group", "consumer_group"}, {"partition", "partition"},
+	{"key", "key"},		{"since", "since"},			 {"before", "before"},
 };
 
-constexpr std::string_view filters_of_content[] = {"containing", "headers", "matching", "search", "type"};
+constexpr std::string_view filters_of_content[] = {"containing", "headers", "matching", "search", "type", "error"};
 
 } // namespace
 
 DeadSelection::DeadSelection(std::string queue_name, const std::map<std::string, std::string> &parameters)
-	: queue(std::move(queue_name))
+	: queue(std::move(queue_name)), any_case(parameters.contains("any_case") && parameters.at("any_case") == "yes")
 {
 	for (const auto &[name, value] : parameters)
 		if (std::ranges::count(known_filters, name, &Filter::parameter) + std::ranges::count(filters_of_content, name) >
@@ -46,11 +46,13 @@ Statement
 DeadSelection::arguments(const Connection &connection) const
 {
 	Statement list = Statement().value(queue);
+	MessageSelection content = content_selection(connection, filters);
 
 	for (const Filter &filter : known_filters)
 		if (filters.contains(filter.parameter))
 			list.named(filter.argument, filters.at(filter.parameter));
-	return list.append(content_selection(connection, filters).content_arguments());
+	content.any_case = any_case;
+	return list.append(content.content_arguments());
 }
 
 Statement

@@ -35,6 +35,7 @@ class DeadSelection
 
 	std::string queue;
 	std::map<std::string, std::string> filters;
+	bool any_case; /* of the error */
 };
 
 /* "FROM …", for dead_ids or message ids, with each letter once: queen.search_dead without cause and resume_after. */

@@ -51,7 +51,6 @@ job_arguments(const Part &part, const MessageSelection &selection)
 		.value(part.queue)
 		.named("state", states.empty() ? OptionalText() : fmt::format("{}", fmt::join(states, ",")))
 		.named("key", selection.key)
-		.named("error", selection.error)
 		.named("priority", selection.priority)
 		.append(selection.content_arguments());
 }
@@ -95,9 +94,7 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 			.value(part.queue)
 			.named("partition", selection.partition)
 			.append(selection.content_arguments());
-	if (part.source == Source::log_dead)
-		source.named("error", selection.error);
-	else
+	if (part.source != Source::log_dead)
 		source.named("order_by", selection.oldest_first ? "oldest" : "newest");
 	if (part.source != Source::log_dead && !selection.ids.empty() && !selection.has_short_id())
 		source.sql(", message_ids => ").array(selection.ids);
@@ -127,7 +124,8 @@ tests_of(const Part &part, const MessageSelection &selection)
 	if (part.source != Source::log_timers)
 		return tests;
 	test("partition = ", selection.partition);
-	test("strpos(lower(last_error), lower(", selection.error, ")) > 0");
+	test(selection.any_case ? Sql("strpos(lower(last_error), lower(") : Sql("strpos(last_error, ("), selection.error,
+		 ")) > 0");
 	test("message @> ", selection.containing, "::jsonb");
 	test("headers @> ", selection.headers, "::jsonb");
 	if (selection.matching)

@@ -36,6 +36,7 @@ struct MessageSelection
 	bool oldest_first = false;
 	OptionalText type;
 	OptionalText cause;
+	bool any_case = false; /* of the error. Only pages set it, so that a script selects no more than it says */
 
 	/* Separated by commas. Throws UsageError. */
 	void add_states(std::string_view list);
@@ -45,13 +46,13 @@ struct MessageSelection
 
 	bool has_state(std::string_view state) const;
 
-	/* ", containing => …", and so on for headers, matching, type, cause and a short id. */
+	/* ", containing => …", and so on for headers, matching, type, cause, error and a short id. */
 	Statement content_arguments() const;
 
 	bool has_short_id() const;
 };
 
-/* Takes containing, headers, matching, search and type. */
+/* Takes containing, headers, matching, search, type, error and any_case. */
 MessageSelection content_selection(const Connection &db, const std::map<std::string, std::string> &parameters);
 
 enum class Source

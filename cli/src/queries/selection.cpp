@@ -41,10 +41,7 @@ set_once(OptionalText &criterion, std::string value, const char *name)
 std::string
 keyword_of(std::string_view typed)
 {
-	std::string word(without_blanks(typed));
-
-	std::ranges::transform(word, word.begin(), [](unsigned char byte) { return std::tolower(byte); });
-	return word;
+	return lower_case(without_blanks(typed));
 }
 
 void
@@ -91,7 +88,10 @@ MessageSelection::has_state(std::string_view state) const
 Statement
 MessageSelection::content_arguments() const
 {
-	Statement arguments = Statement().named("containing", containing).named("matching", matching);
+	Statement arguments = Statement()
+							  .named("containing", containing)
+							  .named("matching", matching)
+							  .named("error", any_case ? OptionalText() : error);
 	std::string members;
 
 	if (type == no_type)
@@ -102,6 +102,8 @@ MessageSelection::content_arguments() const
 		members += ", \"queen_cause\": true";
 	else if (cause)
 		append_json_string(members += ", \"queen_cause\": ", *cause);
+	if (error && any_case)
+		append_json_string(members += ", \"queen_error\": ", *error);
 	if (has_short_id())
 		append_json_string(members += ", \"queen_id_suffix\": ", ids[0]);
 	if (members.empty())
@@ -118,10 +120,12 @@ content_selection(const Connection &db, const std::map<std::string, std::string>
 	const auto given = [&](const char *name) {
 		return parameters.contains(name) ? OptionalText(parameters.at(name)) : std::nullopt;
 	};
-	MessageSelection selection = {.containing = given("containing"),
+	MessageSelection selection = {.error = given("error"),
+								  .containing = given("containing"),
 								  .headers = given("headers"),
 								  .matching = given("matching"),
-								  .type = given("type")};
+								  .type = given("type"),
+								  .any_case = given("any_case") == "yes"};
 
 	if (const OptionalText text = given("search"))
 		selection.add_search(db, *text);

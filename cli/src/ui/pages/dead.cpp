@@ -32,7 +32,7 @@ constexpr int most_examined = 100000;
 DeadSelection
 selection_of(const Request &request, const std::string &queue)
 {
-	ActionParameters given;
+	ActionParameters given = {{"any_case", "yes"}};
 
 	for (const auto &[name, value] : request.url.parameters)
 		if (!value.empty())
@@ -61,13 +61,15 @@ void
 add_links(Data &data, Request &request, const DeadSelection &selection)
 {
 	const OptionalText all = selection.filters.empty() ? OptionalText("yes") : std::nullopt;
+	const OptionalText any_case = selection.filters.contains("error") ? OptionalText("yes") : std::nullopt;
 
 	data["url"] = page_of(selection);
 	for (const auto &[field, action] : {std::pair("retry", "retry-dead"), std::pair("discard", "discard-dead")})
-		data[field] = !request.may(action, selection.queue)
-						  ? Data()
-						  : Data(with_selection(Url("/action", {{"do", action}, {"all", all}}), selection)
-									 .with("back", request.url.with("after", {}).target()));
+		data[field] =
+			!request.may(action, selection.queue)
+				? Data()
+				: Data(with_selection(Url("/action", {{"do", action}, {"all", all}, {"any_case", any_case}}), selection)
+						   .with("back", request.url.with("after", {}).target()));
 }
 
 /* For partials/causes.html. Returns the number of letters that were counted. */

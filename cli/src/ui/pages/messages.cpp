@@ -104,6 +104,7 @@ Search::Search(Request &request)
 	selection_.key = request.text("key");
 	selection_.partition = request.text("partition");
 	selection_.error = request.text("error");
+	selection_.any_case = true;
 	if (state_)
 		selection_.add_states(wants_failed_ ? "retrying,dead" : *state_);
 	if (const OptionalText id = request.text("id"))
@@ -394,6 +395,7 @@ Search::bulk_buttons(const QueueName &queue, bool is_paged) const
 					 {"key", selection_.key},
 					 {"partition", selection_.partition},
 					 {"error", selection_.error},
+					 {"any_case", selection_.error ? OptionalText("yes") : std::nullopt},
 					 {"type", selection_.type},
 					 {"cause", wants_failed_ && states ? selection_.cause.value_or(any_cause) : selection_.cause},
 					 {"search", request_.text("search")},
