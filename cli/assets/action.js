@@ -24,6 +24,10 @@
     one("#sql").hidden = true;
   }
 
+  // After another login, the form's token is refused. A reverse proxy may redirect to a login of its own.
+  const hasSessionEnded = (response, page) => response?.status === 401 || response?.type === "opaqueredirect"
+    || (response?.status === 403 && page.body.textContent.includes("belongs to another session"));
+
   function show(response, page, isPreview) {
     if (page.getElementById("action")) {
       for (const shown of all("[data-follows]", form)) {
@@ -37,7 +41,7 @@
       one("#preview")?.remove();
       document.title = page.title;
       if (!isPreview) one("#consequences").scrollIntoView({ block: "nearest" });
-    } else if (response?.status === 401 || response?.status === 403) {
+    } else if (hasSessionEnded(response, page)) {
       stored("sessionStorage", draft, JSON.stringify(fields.map((field) => [field.name, field.value])));
       if (!isPreview) return location.reload();
       showTrouble("Your session has ended. ", Object.assign(element("a", "", "Log in again"), { href: "" }), ", and go on with what you have typed.");
@@ -58,7 +62,7 @@
       // show says so
     }
     if (request !== requests) return;
-    if (response?.type === "opaqueredirect") return location.assign(one("#back").href);
+    if (response?.type === "opaqueredirect" && !isPreview) return location.assign(one("#back").href);
     form.ariaBusy = isSent = false;
     show(response, new DOMParser().parseFromString(text, "text/html"), isPreview);
   }

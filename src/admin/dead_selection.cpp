@@ -190,7 +190,8 @@ dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot)
 	if (!error_contains(dead_error(slot), selection->error) ||
 		!error_contains_in_any_case(dead_error(slot), selection->filter.error))
 		return false;
-	return filter_match_slot(&selection->filter, &columns, slot);
+	return (!selection->filter.is_in_flow || dead_flow(slot) != 0) &&
+		   filter_match_slot(&selection->filter, &columns, slot);
 }
 
 void

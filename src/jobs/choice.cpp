@@ -97,7 +97,8 @@ job_choice_arguments(FunctionCallInfo fcinfo, const char *everything_hint)
 											  .matching = arg_matching,
 											  .vars = arg_vars,
 											  .everything_hint = everything_hint,
-											  .has_errors = true});
+											  .has_errors = true,
+											  .has_states = true});
 	if (changes && choice.error != nullptr && VARSIZE_ANY_EXHDR(choice.error) == 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("error must not be empty"),
 						errhint("%s", everything_hint)));

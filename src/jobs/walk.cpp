@@ -6,6 +6,7 @@
 #include "jobs/walk.h"
 
 #include "jobs/sessions.h"
+#include "message/arguments.h"
 #include "message/causes.h"
 #include "message/dead_letters.h"
 #include "server/calls/uuids.h"
@@ -420,12 +421,28 @@ meets_cause(const Filter *filter, const Job *job)
 		   (filter->cause.data == nullptr || error_has_cause(job->last_error, filter->cause));
 }
 
+/* Did it exist at that time? Where its state or error selects it, it must not have run or become due since. */
+bool
+was_chosen_at(const JobChoice *choice, const Job *job, TimestampTz time)
+{
+	constexpr JobStates unfinished = state_bit(JobState::completed) - 1;
+	const Filter *filter = &choice->filter;
+	const auto is_later = [time](TimestampTz at) { return at != DT_NOEND && at > time; };
+
+	if ((choice->states & unfinished) == unfinished && choice->error == nullptr && filter->error == nullptr &&
+		!filter->needs_cause)
+		return Min(message_id_minted_at(job->id), job->enqueued_at) <= time;
+	return !is_later(job->enqueued_at) && !is_later(job->started_at) && !is_later(job->finished_at) &&
+		   !(job->state == JobState::ready && is_later(job->run_at));
+}
+
 bool
 meets_all_but_filter(const JobChoice *choice, const Job *job)
 {
 	return (choice->states & state_bit(job->state)) != 0 &&
 		   (choice->priority == 0 || choice->priority == job->priority) && has_error(choice, job) &&
-		   meets_cause(&choice->filter, job);
+		   meets_cause(&choice->filter, job) && (!choice->filter.is_in_flow || job->flow != 0) &&
+		   (choice->filter.as_of == DT_NOEND || was_chosen_at(choice, job, choice->filter.as_of));
 }
 
 /* Read the scan's row if it is a chosen job. A search spends its time here, so the content is tested first. */

@@ -119,7 +119,7 @@ checked_id_suffix(Name given)
  * variable that was not set.
  */
 void
-take_computed_headers(Filter *filter, bool has_errors)
+take_computed_headers(Filter *filter, const FilterArguments &at)
 {
 	const Jsonb *given = filter->headers;
 	const Name type = take_string(filter, type_header);
@@ -129,8 +129,13 @@ take_computed_headers(Filter *filter, bool has_errors)
 	filter->is_untyped = take_flag(filter, type_header, false);
 	if (id_suffix.data != nullptr)
 		filter->id_suffix = checked_id_suffix(id_suffix);
-	if (has_errors)
+	if (const Name time = at.has_states ? take_string(filter, "queen_as_of") : Name{}; time.data != nullptr)
+		filter->as_of = DatumGetTimestampTz(DirectFunctionCall3(timestamptz_in,
+																CStringGetDatum(datetime_input(name_to_cstring(time))),
+																ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
+	if (at.has_errors)
 	{
+		filter->is_in_flow = take_flag(filter, "queen_in_flow", true);
 		filter->cause = take_string(filter, "queen_cause");
 		filter->needs_cause = filter->cause.data != nullptr || take_flag(filter, "queen_cause", true);
 		if (const Name part = take_string(filter, "queen_error"); part.data != nullptr)
@@ -422,7 +427,7 @@ filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at)
 		check_not_empty(filter.headers, "headers", at.everything_hint);
 	}
 	if (filter.headers != nullptr)
-		take_computed_headers(&filter, at.has_errors);
+		take_computed_headers(&filter, at);
 	if (filter.matching != nullptr)
 	{
 		if (filter.vars == nullptr)

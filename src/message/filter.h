@@ -27,14 +27,16 @@ struct Filter
 	const char *partition;
 	const char *key;
 	Jsonb *containing;
-	Jsonb *headers; /* without the members that the next six stand for */
+	Jsonb *headers; /* without the members that the next eight stand for */
 	Name type;
 	bool is_untyped;
 	const char *id_suffix;
-	Name cause; /* the caller tests these three */
+	Name cause; /* the caller tests these five */
 	bool needs_cause;
-	const text *error;		  /* a part of it, in any letter case */
-	struct varlena *matching; /* a jsonpath */
+	const text *error; /* a part of it, in any letter case */
+	bool is_in_flow;
+	TimestampTz as_of = DT_NOEND; /* only for jobs */
+	struct varlena *matching;	  /* a jsonpath */
 	Jsonb *vars;
 	bool binds_type; /* the path has $queen_type or $queen_id, which vars leaves to us */
 	bool binds_id;
@@ -66,7 +68,8 @@ struct FilterArguments
 	 */
 	const char *everything_hint = nullptr;
 
-	bool has_errors = false; /* otherwise queen_cause and queen_error are headers like any other */
+	bool has_errors = false; /* otherwise queen_cause, queen_error and queen_in_flow are headers like any other */
+	bool has_states = false; /* the same for queen_as_of */
 };
 
 /* Check the arguments, and copy them into the current memory context. */

@@ -51,7 +51,7 @@ test('jobs', async (t) => {
   await act(page, 'cancel-job', { queue, id }, { touches: '1 job', sql: `SELECT queen.cancel_job('mail', '${id}');` });
   assert.equal(states(t, '"later"'), '');
   t.sql("SELECT queen.dequeue('mail', visibility => '1 hour')");
-  await act(page, 'cancel-jobs', { queue, key: 'big' }, { touches: '1 job (1 running)', fill: { force: 'yes' }, sql: /force => true.*key => 'big'/ });
+  await act(page, 'cancel-jobs', { queue, key: 'big' }, { touches: '1 job (1 running)', fill: { force: 'yes' }, sql: /key => 'big'.*force => true/ });
   assert.equal(t.sql("SELECT count FROM queen.count_jobs('mail', 'running')"), '0');
   assert.equal(states(t, '{}'), 'dead\ndead');
 });
@@ -151,7 +151,7 @@ test('a missing, empty or misspelt filter is refused', async (t) => {
   const page = await openShop(t);
 
   for (const action of ['discard-dead', 'retry-dead', 'cancel-jobs']) {
-    for (const filters of [{}, { all: 'no' }, { all: 'yes', error: '' }, { key: 'big', eror: 'x' }]) {
+    for (const filters of [{}, { all: 'no' }, { delay: '1m' }, { all: 'yes', error: '' }, { key: 'big', eror: 'x' }]) {
       assert.equal((await page.request.get(address(action, { queue: 'mail', ...filters }))).status(), 400);
     }
   }

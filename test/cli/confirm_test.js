@@ -233,7 +233,7 @@ test('cancelling and running leave the jobs that came, or began to match, after 
   assert.equal(await textOf(page, '#touches'), '3 jobs (3 retrying)');
   t.sql(`SELECT queen.retry(message_id, receipt, '1 hour', 'later') FROM queen.dequeue('mail'); ${retries('mail', 'Send', 2, 'later')}
     SELECT queen.cancel_job('mail', message_id) FROM queen.list_jobs('mail', error => 'timeout', max_rows => 1)`);
-  assert.deepEqual(await press(page), [true, 'Cancelled 2 jobs. The other 1 had moved on meanwhile.']);
+  assert.deepEqual(await press(page), [true, 'Cancelled 2 jobs.']);
   assert.equal(t.sql("SELECT string_agg(last_error, ' ') FROM queen.list_jobs('mail')"), 'later later later');
 
   await page.goto(address('run-jobs', { queue: 'mail', state: 'scheduled, retrying' }));
@@ -243,6 +243,43 @@ test('cancelling and running leave the jobs that came, or began to match, after 
   t.sql("SELECT queen.enqueue('mail', '\"next week\"', delay => '7 days')");
   assert.deepEqual(await press(page), [true, '4 jobs can run now.']);
   assert.equal(t.sql("SELECT message FROM queen.list_jobs('mail', 'scheduled')"), '"next week"');
+});
+
+test('jobs that were enqueued before the preview, and commit after it, make it ask again', async (t) => {
+  const producer = t.connect('producer');
+
+  t.sql("SELECT queen.enqueue('mail', '1')");
+  await producer("BEGIN; SELECT queen.enqueue('mail', '2'), queen.enqueue('mail', '3')");
+
+  const page = await open(t, 'cancel-jobs', { queue: 'mail', all: 'yes' });
+
+  assert.equal(await textOf(page, '#touches'), '1 job (1 ready)');
+  await producer('COMMIT');
+  assert.match(await refused(page), /more than was shown.*3 jobs/);
+  assert.deepEqual(await press(page), [true, 'Cancelled 3 jobs.']);
+});
+
+test('a running job may fail into the selection, as the preview says', async (t) => {
+  t.sql(retries('mail', 'Send', 2, 'timeout'));
+
+  const receipt = t.sql("SELECT FROM queen.enqueue('mail', '1'); SELECT format('%L, %L', message_id, receipt) FROM queen.dequeue('mail', visibility => '1h')");
+  const page = await open(t, 'cancel-jobs', { queue: 'mail', state: 'retrying' });
+
+  assert.match(await textOf(page, '#action'), /2 jobs.*Up to 1 more that are running now/);
+  t.sql(`SELECT queen.retry(${receipt}, '1 hour', 'timeout')`);
+  assert.deepEqual(await press(page), [true, 'Cancelled 3 jobs.']);
+});
+
+test('what cannot be counted again is not done unasked', async (t) => {
+  t.sql(LOG + pushes(5));
+
+  const page = await open(t, 'purge', { queue: 'orders' }, { args: ['--timeout', '3s'] });
+  const admin = t.connect('admin');
+
+  await admin('BEGIN; LOCK queen.log_starts');
+  assert.match(await refused(page), /more than was shown.*an unknown number of messages/);
+  await admin('COMMIT');
+  assert.equal(retained(t), '5');
 });
 
 test('discarding and cancelling name the jobs that need these', async (t) => {
@@ -256,7 +293,7 @@ test('discarding and cancelling name the jobs that need these', async (t) => {
   await page.goto(address('purge', { queue: 'mail' }));
   assert.match(await textOf(page, '#action'), named);
   await page.goto(address('cancel-jobs', { queue: 'books', all: 'yes' }));
-  assert.match(await textOf(page, '#action'), /Flows lose 1 other job.*of queue "mail"/);
+  assert.match(await textOf(page, '#action'), /These jobs wait for 1 other job.*of queue "mail"/);
   t.sql("SELECT queen.fail(message_id, receipt, 'boom') FROM queen.dequeue('mail')");
   await page.goto(address('discard-dead', { queue: 'mail', type: 'Send' }));
   assert.doesNotMatch(await textOf(page, '#action'), /other job/);

@@ -45,10 +45,13 @@ def times(db):
     seek = ("seek", "orders", "-g", "billing", "--dry-run", "--format", "table", "--time")
     for typed, understood in (("2026-01-31 09:00 ", "2026-01-31 09:00:00+01"), ("2026-07-31T09:00Z", "2026-07-31 11:00:00+02"),
                               ("31 Jan 2026", "2026-01-31 00:00:00+01"), ("1 Hour AGO", "1h ago"), ("2D", "2d ago"),
-                              ("0:00", " 00:00:00+0")):
+                              ("0:00", " 00:00:00+0"), ("20260131T090000Z", "10:00:00+01"),
+                              ("31 Jan 2026 UTC", "01:00:00+01"), ("1H 30M", "1h ago")):
         contains(db.queen(*seek, typed, PGTZ="Europe/Berlin").stdout.decode(), understood)
     for typed in "30", "soon", "in 2h", "ago", "25:00":
         contains(db.error(*seek, typed, status=2), f'invalid value "{typed}" for option --time')
+    for words in (*seek, "3M"), (*seek, "3 M ago"), ("configure", "orders", "retention=1M", "--yes"):
+        contains(db.error(*words, status=2), "could mean minutes or months")
 
 
 @test

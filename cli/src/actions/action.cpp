@@ -35,14 +35,14 @@ definitions()
 		 "admin",
 		 "cancel_jobs",
 		 {"all", "state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "any_case",
-		  "priority", "force", "max_rows"}},
+		  "priority", "force"}},
 		{"run-job", plan_run_job, "admin", "run_job", {"id", "delay", "priority"}},
 		{"run-jobs",
 		 plan_run_jobs,
 		 "admin",
 		 "run_job",
 		 {"state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "any_case",
-		  "priority", "delay", "max_rows"}},
+		  "priority", "delay"}},
 		{"signal", plan_signal, "producer", "signal_job", {"id", "dedup_key", "step", "value", "keep", "missing_ok"}},
 		{"correct",
 		 plan_correct,
@@ -193,7 +193,7 @@ check_stakes(const Plan &now)
 
 	/* a figure such as "flows" also stands for its parts, such as "flows.2" */
 	for (const auto &[name, figure] : now.stakes)
-		if (figure > std::max(accepted(name), accepted(name.substr(0, name.find('.')))))
+		if (figure.value_or(INT64_MAX) > std::max(accepted(name), accepted(name.substr(0, name.find('.')))))
 			throw MoreAtStake();
 }
 

@@ -131,9 +131,11 @@ count_and_bound(Plan &plan)
 Statement
 select_letters(Plan &plan)
 {
-	for (const auto &[name, value] : DeadSelection(plan.queue, plan.parameters).filters)
+	const DeadSelection given(plan.queue, plan.parameters);
+
+	for (const auto &[name, value] : given.filters)
 		plan.tell_filter(name, value);
-	if (!plan.flag("all") && plan.facts.empty())
+	if (!plan.flag("all") && given.filters.empty())
 		throw UsageError("no dead letters are selected",
 						 "Give their ids or a filter, or select all of them explicitly.");
 	if (plan.is_preview)
@@ -216,12 +218,6 @@ forget_first(Plan &plan, Sql conjunction, const Statement &jobs)
 		return result.empty() ? unchanged("No such dead job has a saved failure of step " + in_quotes(step) + ".")
 							  : judge(result);
 	};
-}
-
-Statement
-from_ids(const std::vector<std::string> &ids)
-{
-	return Statement("FROM unnest(").array(ids).sql("::uuid[]) message_id");
 }
 
 struct Content
@@ -401,7 +397,7 @@ correct_job(Plan &plan, std::string id)
 						 .value(id)
 						 .named(content->is_bytes ? Sql("payload") : Sql("message"), content->text)
 						 .named("delay", delay)
-						 .named("priority", plan.optional("priority"))
+						 .named("priority", priority_of(plan))
 						 .sql(")");
 	plan.judge = [id, delay, waits](const Result &verdicts) {
 		Outcome outcome = judge_run_jobs(verdicts, {id}, delay, waits);
@@ -582,10 +578,12 @@ plan_discard_dead(Plan &plan)
 	else
 		plan.statement = Statement("SELECT queen.delete_dead(").append(select_letters(plan)).sql(")");
 	if (plan.is_preview && plan.kind() == "work")
-		plan.warn_of_flows(by_id ? from_ids(letters.message_ids)
-								 : DeadSelection(plan.queue, plan.parameters)
-									   .page(plan.connection, {}, plan.number("max_rows").value_or(INT32_MAX)),
-						   false);
+	{
+		DeadSelection needed(plan.queue, plan.parameters);
+
+		needed.filters["in_flow"] = "yes";
+		plan.warn_of_flows(by_id ? from_ids(letters.message_ids) : needed.page(plan.connection, {}, INT32_MAX), false);
+	}
 	judge_by_count(plan, "Discarded", "", letters);
 }
 

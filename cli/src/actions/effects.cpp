@@ -17,12 +17,9 @@ namespace
 
 constexpr int most_named = 5;
 
-/* Each job costs a call of queen.list_steps, and more would not end in time. */
-constexpr std::int64_t most_followed = 500'000;
-
 /* By the rank that linked_to gives a job. */
 constexpr const char *consequences[] = {
-	"Flows lose {}, which these jobs wait for. Children, and jobs that nothing else needs, are cancelled too: {}.",
+	"These jobs wait for {}: {}. Those that are children, or that nothing else needs, are cancelled too, and so on for the jobs that they wait for.",
 	"In flows, {} will go on without a job that is needed: {}.",
 	"In flows, {} will die for lack of a job that is needed: {}.",
 };
@@ -58,7 +55,7 @@ listed(const std::vector<std::string> &names, std::int64_t total)
 					   total > std::ssize(names) ? " and " + human_count(total - std::ssize(names)) + " more" : "");
 }
 
-/* A producer may cancel a job without the right to see the queue's rules. */
+/* A producer may cancel a job without the right to see the queue's rules, and while another node is down. */
 std::optional<Result>
 glance_if_allowed(const Plan &plan, const Statement &query)
 {
@@ -68,6 +65,8 @@ glance_if_allowed(const Plan &plan, const Statement &query)
 	}
 	catch (const Error &error)
 	{
+		if (plan.connection.spans_cluster() && plan.connection.is_alive() && is_node_failure(error))
+			return std::nullopt;
 		if (error.sqlstate != "42501" && error.sqlstate != "42704")
 			throw;
 		return Result();
@@ -82,11 +81,11 @@ Plan::warn_of_flows(const Statement &touched, bool cancels)
 	if (!is_preview || !obstacle.empty() || count == 0)
 		return;
 
-	const auto found = count > most_followed ? std::nullopt : glance_if_allowed(*this, linked_to(queue, touched));
+	const auto found = glance_if_allowed(*this, linked_to(queue, touched));
 
 	if (!found)
 		return warn("flows", std::nullopt,
-					"These are too many to tell in time whether other jobs need them. Such jobs would die.");
+					"It could not be found out whether other jobs need these. Such jobs would die.");
 
 	const std::vector<queries::FlowJob> jobs = queries::linked_jobs(connection, *found);
 	std::vector<std::string> names;

@@ -15,7 +15,10 @@ namespace
 {
 
 constexpr size_t most_named_jobs = 5;
-constexpr const char *moved_on = "The jobs that were shown have moved on meanwhile.";
+constexpr const char *no_job_matches = "No job matches.";
+constexpr const char *cancel_effect =
+	"A cancelled job is not delivered again, except to clean up if it has asked for that. "
+	"A dead one loses its dead letter. This cannot be undone.";
 
 /* "SELECT queen.FUNCTION(queue, id ARGUMENTS)", with a row for each job in their order. */
 Statement
@@ -139,60 +142,59 @@ ask_force(Plan &plan, bool may_be_running)
 {
 	plan.destroys = true;
 	if (may_be_running)
-		return plan.ask_flag("force", "Revoke the lease of a running job",
-							 "Otherwise its worker may still complete it. Either way it is not delivered again.");
+		return plan.ask_flag("force", "Revoke the lease of a running job, and skip any cleanup",
+							 "Otherwise its worker may still complete it, and a job with cancellable steps cleans up.");
 	return plan.flag("force") ? Statement(", force => true") : Statement();
 }
 
-/* The filters but for the state, as arguments of queen.count_jobs. All become facts. */
+/* The filters as arguments of queen.count_jobs. After a confirmation, they select only what it has counted. */
 Statement
-criteria_of(Plan &plan)
+criteria_of(const Plan &plan, const std::string &states, bool in_flows = false)
+{
+	queries::MessageSelection content = queries::content_selection(plan.connection, plan.parameters);
+
+	content.cause = plan.optional("cause");
+	content.is_in_flow = in_flows;
+	return Statement()
+		.named("state", states)
+		.named("key", plan.optional("key"))
+		.append(content.content_arguments())
+		.named("priority", priority_of(plan));
+}
+
+void
+tell_filters(Plan &plan)
 {
 	for (const char *filter :
 		 {"type", "search", "state", "key", "containing", "headers", "matching", "cause", "error", "priority"})
 		if (const OptionalText value = plan.optional(filter))
 			plan.tell_filter(filter, *value);
-
-	queries::MessageSelection content = queries::content_selection(plan.connection, plan.parameters);
-
-	content.cause = plan.optional("cause");
-	return Statement()
-		.named("key", plan.optional("key"))
-		.append(content.content_arguments())
-		.named("priority", plan.optional("priority"));
 }
 
-/*
- * "FROM …" for the jobs that match. After a confirmation, these are only those that it has counted: none that is newer,
- * and none that a later attempt or its time has brought into a selected state.
- */
+/* Shows the jobs in these states that match. Returns the criteria. */
 Statement
-from_matching(Plan &plan, const Statement &criteria)
+look_at_matching(Plan &plan, const std::string &states)
 {
-	Statement from = Statement("FROM queen.list_jobs(")
-						 .value(plan.queue)
-						 .append(criteria)
-						 .named("max_rows", INT32_MAX)
-						 .named("max_examined", INT32_MAX)
-						 .sql(")");
-	const bool can_begin_to_match = plan.optional("state") || plan.optional("cause") || plan.optional("error");
+	const Statement criteria = criteria_of(plan, states);
+	std::int64_t running = 0;
 
-	if (const OptionalText as_of = plan.optional("as_of"))
-		from.sql(can_begin_to_match ? Sql(" WHERE greatest(enqueued_at, started_at, finished_at, "
-										  "CASE state WHEN 'ready' THEN run_at END) <= ")
-									: Sql(" WHERE created_at <= "))
-			.value(*as_of);
-	if (plan.is_preview && plan.count && plan.optional("as_of"))
-		plan.parameters.try_emplace("max_rows", std::to_string(*plan.count));
-	if (const auto most = plan.number("max_rows"))
-		return Statement("FROM (SELECT * ").append(from).sql(" LIMIT ").value(*most).sql(") j");
-	return from;
-}
-
-std::string
-missed_text(std::int64_t count, std::optional<std::int64_t> shown)
-{
-	return count < shown ? fmt::format(" The other {} had moved on meanwhile.", human_count(*shown - count)) : "";
+	/* no time tells when such an attempt has failed, so the bound cannot leave it out */
+	if (plan.optional("as_of") && !plan.optional("stakes") &&
+		(plan.optional("cause") || plan.optional("error") ||
+		 (states.find("retrying") != std::string::npos && states.find("running") == std::string::npos)))
+		if (const auto found =
+				plan.look(Statement("SELECT count FROM queen.count_jobs(").value(plan.queue).sql(", 'running')")))
+			running = found->value().integer();
+	if (running > 0)
+		plan.effect += fmt::format(" Up to {} more that are running now may fail meanwhile, and then match too.",
+								   human_count(running));
+	plan.needs_consent = true;
+	plan.touch_jobs(criteria, states);
+	plan.stakes["jobs"] = plan.count ? std::optional(*plan.count + running) : std::nullopt;
+	if (plan.count == 0)
+		plan.obstacle = no_job_matches;
+	plan.sample_jobs(criteria);
+	return criteria;
 }
 
 } // namespace
@@ -259,8 +261,7 @@ plan_cancel_job(Plan &plan)
 	bool may_be_running = true;
 
 	plan.title = fmt::format("Cancel {} of queue {}", ids.size() == 1 ? "a job" : "jobs", in_quotes(plan.queue));
-	plan.effect =
-		"A cancelled job is not delivered again, and a dead one loses its dead letter. This cannot be undone.";
+	plan.effect = cancel_effect;
 	if (ids.size() > 1)
 		count_jobs_in(plan, ids, "('scheduled', 'ready', 'running', 'retrying', 'waiting', 'dead')");
 	else if (plan.is_preview)
@@ -270,7 +271,7 @@ plan_cancel_job(Plan &plan)
 		may_be_running = !job.empty() && job[0]["state"].view() == "running";
 	}
 	plan.warn_of_rules(Statement(), ids, true);
-	plan.warn_of_flows(Statement("FROM unnest(").array(ids).sql("::uuid[]) message_id"), true);
+	plan.warn_of_flows(from_ids(ids), true);
 	plan.statement = for_each_job(plan, "cancel_job", ids, ask_force(plan, may_be_running));
 	plan.verb = ids.size() == 1 ? "Cancel the job" : "Cancel the jobs";
 	plan.judge = [ids](const Result &verdicts) {
@@ -280,7 +281,7 @@ plan_cancel_job(Plan &plan)
 			running += verdict[0].view() == "cancelling" ? 1 : 0;
 		return judge_jobs(verdicts, ids, [&](const std::string &jobs, bool plural) {
 			if (running > 0 && ids.size() == 1)
-				return jobs + " will not be delivered again, but a worker has it and may still complete it.";
+				return jobs + " is being cancelled. A worker may still complete it, or run its cleanup.";
 			return fmt::format("{} {} cancelled.", jobs, plural ? "were" : "was") +
 				   (running > 0 ? fmt::format(" Workers may still complete {} of them.", running) : "");
 		});
@@ -290,38 +291,25 @@ plan_cancel_job(Plan &plan)
 void
 plan_cancel_jobs(Plan &plan)
 {
-	const std::string unfinished = "scheduled, ready, running, retrying, dead, waiting";
-	const Statement criteria =
-		Statement().named("state", plan.optional("state").value_or(unfinished)).append(criteria_of(plan));
+	const std::string states = plan.optional("state").value_or("scheduled, ready, running, retrying, dead, waiting");
 
+	tell_filters(plan);
 	if (!plan.flag("all") && plan.facts.empty())
 		throw UsageError("no jobs are selected", "Give their ids or a filter, or select all of them explicitly.");
 	plan.title =
 		fmt::format("Cancel {} jobs of queue {}", plan.facts.empty() ? "all" : "the matching", in_quotes(plan.queue));
-	plan.effect = "These jobs are not delivered again, and dead ones lose their dead letters. This cannot be undone.";
-	plan.needs_consent = true;
-	plan.touch_jobs(criteria, unfinished);
-	if (plan.count == 0)
-		plan.obstacle = "No job matches.";
-	plan.sample_jobs(criteria);
+	plan.effect = cancel_effect;
 
-	const Statement matching = from_matching(plan, criteria);
-	const Statement force = ask_force(plan, true);
+	const Statement criteria = look_at_matching(plan, states);
 
 	plan.warn_of_rules(criteria, {}, true);
-	plan.warn_of_flows(matching, true);
-	plan.statement = plan.optional("as_of")
-						 ? Statement("SELECT count(*) FILTER (WHERE queen.cancel_job(queue, message_id")
-							   .append(force)
-							   .sql(") IN ('cancelled', 'cancelling')) ")
-							   .append(matching)
-						 : plan.call("cancel_jobs").append(criteria).append(force).sql(")");
+	plan.warn_of_flows(plan.from_jobs(criteria_of(plan, states, true)), true);
+	plan.statement = plan.call("cancel_jobs").append(criteria).append(ask_force(plan, true)).sql(")");
 	plan.verb = "Cancel the jobs";
-	plan.judge = [shown = plan.number("max_rows")](const Result &result) {
+	plan.judge = [](const Result &result) {
 		const std::int64_t count = result.value().integer();
 
-		return count == 0 ? unchanged(shown ? moved_on : "No job matches.")
-						  : changed(count, "Cancelled " + counted(count, "job") + "." + missed_text(count, shown));
+		return count == 0 ? unchanged(no_job_matches) : changed(count, "Cancelled " + counted(count, "job") + ".");
 	};
 }
 
@@ -340,8 +328,8 @@ plan_run_job(Plan &plan)
 	else if (plan.is_preview)
 		look_at_job_to_run(plan, ids[0]);
 	plan.warn_of_rules(Statement(), ids, false);
-	plan.statement = for_each_job(plan, "run_job", ids,
-								  Statement().named("delay", delay).named("priority", plan.optional("priority")));
+	plan.statement =
+		for_each_job(plan, "run_job", ids, Statement().named("delay", delay).named("priority", priority_of(plan)));
 	plan.judge = [ids, delay, waits = warn_of_waits(plan, ids)](const Result &verdicts) {
 		return judge_run_jobs(verdicts, ids, delay, waits);
 	};
@@ -351,8 +339,9 @@ void
 plan_run_jobs(Plan &plan)
 {
 	const std::string state = plan.required("state");
-	const Statement criteria = Statement().named("state", state).append(criteria_of(plan));
-	const Statement selection = Statement().value(plan.queue).append(criteria);
+
+	tell_filters(plan);
+
 	const OptionalText delay = plan.ask_delay();
 
 	if (state != "scheduled" && state != "retrying" && state != "scheduled, retrying")
@@ -364,26 +353,19 @@ plan_run_jobs(Plan &plan)
 		plan.effect += " Only jobs that have failed before match.";
 	else if (state != "retrying")
 		plan.effect += " Scheduled ones include timers.";
-	plan.needs_consent = true;
-	plan.touches = "more jobs than could be counted in time";
-	if (const auto count = plan.look(Statement("SELECT sum(count) FROM queen.count_jobs(").append(selection).sql(")")))
-	{
-		plan.touch(count->value().integer(), "job");
-		if (count->value().integer() == 0)
-			plan.obstacle = "No job matches.";
-	}
-	plan.sample_jobs(criteria);
+
+	const Statement criteria = look_at_matching(plan, state);
+
+	plan.warn_of_rules(criteria, {}, false);
 	plan.statement = Statement("SELECT count(*) FILTER (WHERE queen.run_job(queue, message_id")
 						 .named("delay", delay)
 						 .sql(") IN ('ready', 'scheduled')) ")
-						 .append(from_matching(plan, criteria));
-	plan.warn_of_rules(criteria, {}, false);
-	plan.judge = [delay, shown = plan.number("max_rows")](const Result &result) {
+						 .append(plan.from_jobs(criteria));
+	plan.judge = [delay](const Result &result) {
 		const std::int64_t count = result.value().integer();
 
-		return count == 0 ? unchanged(shown ? moved_on : "No job matches.")
-						  : changed(count, fmt::format("{} can run {}.{}", counted(count, "job"), when_text(delay),
-													   missed_text(count, shown)));
+		return count == 0 ? unchanged(no_job_matches)
+						  : changed(count, fmt::format("{} can run {}.", counted(count, "job"), when_text(delay)));
 	};
 }
 

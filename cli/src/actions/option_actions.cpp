@@ -12,6 +12,7 @@
 #include "base/text.h"
 #include "input/words.h"
 #include "output/values.h"
+#include "queries/typed_time.h"
 
 namespace queen::cli
 {
@@ -126,6 +127,7 @@ read_value(const std::string &name, std::string_view typed)
 		return value.substr(std::min(value.find_first_not_of('0'), value.size() - 1));
 	if (type->amount != Amount::duration)
 		throw UsageError("invalid value " + in_quotes(given) + " for " + name, type->help);
+	queries::refuse_capital_m(given);
 	/* the server would read "retention=7" as seconds, and delete nearly everything */
 	if ((is_keeping(name) || name == "message_ttl") && value != "0" &&
 		value.find_first_not_of("0123456789. ") == std::string::npos)

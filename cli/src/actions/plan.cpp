@@ -263,6 +263,12 @@ Plan::kind() const
 }
 
 Statement
+Plan::from_jobs(const Statement &criteria) const
+{
+	return Statement("FROM queen.list_jobs(").value(queue).append(criteria).sql(")");
+}
+
+Statement
 Plan::call(Sql function) const
 {
 	return Statement("SELECT queen.").sql(function).sql("(").value(queue);
@@ -287,6 +293,20 @@ ids_in(std::string list)
 	if (found.empty())
 		throw UsageError("\"id\" must not be empty");
 	return found;
+}
+
+Statement
+from_ids(const std::vector<std::string> &ids)
+{
+	return Statement("FROM unnest(").array(ids).sql("::uuid[]) message_id");
+}
+
+OptionalText
+priority_of(const Plan &plan)
+{
+	const OptionalText typed = plan.optional("priority");
+
+	return typed ? OptionalText(lower_case(without_blanks(*typed))) : typed;
 }
 
 std::string

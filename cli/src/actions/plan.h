@@ -74,6 +74,9 @@ struct Plan : Preview
 	/* "log" or "work"; empty if there is no such queue yet. */
 	std::string kind() const;
 
+	/* "FROM …" with all jobs that meet criteria of queen.count_jobs. */
+	Statement from_jobs(const Statement &criteria) const;
+
 	/* "SELECT queen.FUNCTION('queue'" */
 	Statement call(Sql function) const;
 
@@ -90,6 +93,11 @@ struct Plan : Preview
   private:
 	std::chrono::milliseconds patience_;
 };
+
+/* "FROM …" with these as message_id. */
+Statement from_ids(const std::vector<std::string> &ids);
+
+OptionalText priority_of(const Plan &plan);
 
 std::string in_quotes(const std::string &name);
 

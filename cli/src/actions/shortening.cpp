@@ -82,7 +82,7 @@ look_at_old_messages(Plan &plan, const Statement &ranges, const std::string &opt
 void
 look_at_old_letters(Plan &plan, const std::string &age)
 {
-	const queries::DeadSelection old(
+	queries::DeadSelection old(
 		plan.queue, {{"before", plan.connection.run(Statement("SELECT ").append(cutoff_of(age))).value().text()}});
 
 	plan.touch_counted(
@@ -91,6 +91,7 @@ look_at_old_letters(Plan &plan, const std::string &age)
 	plan.take_sample([&](std::int64_t max_rows) {
 		return Statement("SELECT *, 'dead' AS state ").append(old.page(plan.connection, {}, max_rows));
 	});
+	old.filters["in_flow"] = "yes";
 	if (plan.kind() == "work")
 		plan.warn_of_flows(old.page(plan.connection, {}, INT32_MAX), false);
 }

@@ -145,20 +145,17 @@ void
 look_at_all_jobs(Plan &plan, const std::string &states, bool spares_timers)
 {
 	const Statement criteria = Statement().named("state", states);
-	const auto from = [&](const Statement &selection) {
-		return Statement("FROM queen.list_jobs(").value(plan.queue).append(selection).sql(")");
-	};
 	const Statement timers =
-		Statement("(SELECT count(timer_key) ").append(from(Statement().named("state", "scheduled"))).sql(")");
+		Statement("(SELECT count(timer_key) ").append(plan.from_jobs(Statement(", 'scheduled'"))).sql(")");
 
 	plan.touch_jobs(criteria, states, spares_timers ? timers : Statement("0"));
 	plan.stakes["jobs"] = plan.with_margin(plan.count);
 	plan.take_sample([&](std::int64_t max_rows) {
 		return Statement("SELECT *, last_error AS error ")
-			.append(from(Statement(criteria).named("max_rows", max_rows)))
+			.append(plan.from_jobs(Statement(criteria).named("max_rows", max_rows)))
 			.sql(spares_timers ? Sql(" WHERE state <> 'scheduled' OR timer_key IS NULL") : Sql(""));
 	});
-	plan.warn_of_flows(from(criteria), false);
+	plan.warn_of_flows(plan.from_jobs(Statement(R"(, headers => '{"queen_in_flow": true}')")), false);
 }
 
 std::string
@@ -240,7 +237,9 @@ seek_statement(const Plan &plan, const Seek &seek, const Statement &gap)
 void
 plan_move(Plan &plan, Seek seek, const OptionalText &to, const Statement &consent)
 {
-	const std::string target = to		   ? "the " + *to
+	const bool is_to_end = to == "end" || (seek.time && look_at_time(plan, *seek.time));
+	const std::string target = is_to_end   ? "the end"
+							   : to		   ? "the " + *to
 							   : seek.time ? short_time(*seek.time)
 										   : fmt::format("offset {}", *seek.offset);
 	const std::string move =
@@ -256,7 +255,7 @@ plan_move(Plan &plan, Seek seek, const OptionalText &to, const Statement &consen
 	if (to == "beginning")
 		seek.offset = 0;
 	/* what is pushed while a person decides was not shown, and must not be skipped */
-	if (((seek.time && look_at_time(plan, *seek.time)) || to == "end") && plan.optional("as_of"))
+	if (is_to_end && plan.optional("as_of"))
 	{
 		seek.time = plan.optional("as_of");
 		seek.is_to_end = true;

@@ -332,6 +332,11 @@ Steering::perform(const std::string &action, bool may_be_idle)
 		outcome.succeeded |= may_be_idle && !outcome.is_partial;
 		return report(action, outcome);
 	}
+	catch (MoreAtStake &error)
+	{
+		error.hint = "Repeat the command. On a queue that keeps growing, add --yes.";
+		throw;
+	}
 	catch (Error &error)
 	{
 		name_flag(error.hint);

@@ -6,6 +6,7 @@
 
 #include <fmt/format.h>
 
+#include "base/text.h"
 #include "command/command.h"
 #include "input/stream.h"
 #include "output/terminal.h"
@@ -40,7 +41,7 @@ adopt_public_url(const std::string &url)
 	ui::Url::prefix = url.substr(origin.size());
 	if (ui::Url::prefix.ends_with('/'))
 		ui::Url::prefix.pop_back();
-	std::transform(origin.begin(), origin.end(), origin.begin(), [](unsigned char byte) { return std::tolower(byte); });
+	origin = lower_case(origin);
 	if (origin.ends_with(is_https ? ":443" : ":80"))
 		origin.erase(origin.rfind(':'));
 	return origin;

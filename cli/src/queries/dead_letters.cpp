@@ -25,7 +25,8 @@ constexpr Filter known_filters[] = {
 	{"key", "key"},		{"since", "since"},			 {"before", "before"},
 };
 
-constexpr std::string_view filters_of_content[] = {"containing", "headers", "matching", "search", "type", "error"};
+constexpr std::string_view filters_of_content[] = {"containing", "headers", "matching", "search",
+												   "type",		 "error",	"in_flow"};
 
 } // namespace
 

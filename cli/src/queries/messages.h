@@ -37,6 +37,8 @@ struct MessageSelection
 	OptionalText type;
 	OptionalText cause;
 	bool any_case = false; /* of the error. Only pages set it, so that a script selects no more than it says */
+	OptionalText as_of;
+	bool is_in_flow = false;
 
 	/* Separated by commas. Throws UsageError. */
 	void add_states(std::string_view list);

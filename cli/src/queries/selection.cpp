@@ -104,6 +104,10 @@ MessageSelection::content_arguments() const
 		append_json_string(members += ", \"queen_cause\": ", *cause);
 	if (error && any_case)
 		append_json_string(members += ", \"queen_error\": ", *error);
+	if (as_of)
+		append_json_string(members += ", \"queen_as_of\": ", *as_of);
+	if (is_in_flow)
+		members += ", \"queen_in_flow\": true";
 	if (has_short_id())
 		append_json_string(members += ", \"queen_id_suffix\": ", ids[0]);
 	if (members.empty())
@@ -125,7 +129,9 @@ content_selection(const Connection &db, const std::map<std::string, std::string>
 								  .headers = given("headers"),
 								  .matching = given("matching"),
 								  .type = given("type"),
-								  .any_case = given("any_case") == "yes"};
+								  .any_case = given("any_case") == "yes",
+								  .as_of = given("as_of"),
+								  .is_in_flow = parameters.contains("in_flow")};
 
 	if (const OptionalText text = given("search"))
 		selection.add_search(db, *text);

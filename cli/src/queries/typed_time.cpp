@@ -19,7 +19,8 @@ time_expression(const std::string &text, const std::string &now)
 	const bool begins_with_number = digits > 0 && digits != std::string::npos;
 	const bool is_clock = begins_with_number && digits <= 2 && text[digits] == ':';
 	/* a number alone is no age, since nobody means seconds by "--before 30" */
-	const bool is_age = begins_with_number && text.back() >= 'a' && text.find_first_of(":-/+") == std::string::npos;
+	const bool is_age = begins_with_number && digits < 8 && text.back() >= 'a' &&
+						text.find_first_of(":-/+") == std::string::npos && !text.ends_with("utc");
 
 	if (!is_age)
 		return Statement().value(text == "now" ? now : is_clock ? "today " + text : text).sql("::text::timestamptz");
@@ -32,9 +33,20 @@ time_expression(const std::string &text, const std::string &now)
 
 } // namespace
 
+void
+refuse_capital_m(std::string_view typed)
+{
+	const std::string_view text = without_blanks(typed);
+
+	if (text.ends_with('M') && text.find_first_not_of("0123456789. ") == text.size() - 1)
+		throw UsageError("\"" + std::string(text) + "\" could mean minutes or months", "Write min or months.");
+}
+
 OptionalText
 read_time(Connection &db, std::string_view typed, const OptionalText &now, const OptionalText &zone)
 {
+	refuse_capital_m(typed.substr(0, lower_case(typed).find("ago")));
+
 	const size_t space = zone.value_or("").find(' ');
 	Statement query =
 		Statement("SELECT ").append(time_expression(lower_case(without_blanks(typed)), now.value_or("now")));

@@ -12,6 +12,9 @@ namespace queen::cli::queries
 inline constexpr const char *time_examples =
 	"\"2027-01-31 14:00\", 14:00 or today, or an age such as 2h or \"7 days ago\"";
 
+/* Throws UsageError for a duration such as 3M, which the server would read as minutes. */
+void refuse_capital_m(std::string_view typed);
+
 /*
  * The server's text of that time, or nothing if it is none. An age counts back from now, or from the given time.
  *

@@ -9,6 +9,7 @@
 #include <charconv>
 
 #include "base/error.h"
+#include "base/text.h"
 
 namespace queen::cli::ui
 {
@@ -52,11 +53,8 @@ is_ip_address(const std::string &host)
 std::string
 host_of(std::string_view authority)
 {
-	std::string host(authority.starts_with('[') ? authority.substr(1, authority.find(']') - 1)
-												: authority.substr(0, authority.find(':')));
-
-	std::transform(host.begin(), host.end(), host.begin(), [](unsigned char byte) { return std::tolower(byte); });
-	return host;
+	return lower_case(authority.starts_with('[') ? authority.substr(1, authority.find(']') - 1)
+												 : authority.substr(0, authority.find(':')));
 }
 
 bool

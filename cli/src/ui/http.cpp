@@ -19,6 +19,7 @@
 
 #include <fmt/format.h>
 
+#include "base/text.h"
 #include "output/terminal.h"
 #include "ui/peer.h"
 
@@ -68,10 +69,9 @@ parse_headers(std::string_view lines)
 		if (colon == std::string_view::npos)
 			continue;
 
-		std::string name(lines.substr(0, colon));
+		const std::string name = lower_case(lines.substr(0, colon));
 		std::string value(lines.substr(colon + 1, end - colon - 1));
 
-		std::ranges::transform(name, name.begin(), [](unsigned char byte) { return std::tolower(byte); });
 		value.erase(value.find_last_not_of(" \t\r") + 1);
 		value.erase(0, value.find_first_not_of(" \t"));
 		if (const auto [entry, is_new] = headers.try_emplace(name, value); !is_new)

@@ -29,15 +29,6 @@ is_one_of(std::string_view word, std::initializer_list<std::string_view> words)
 	return std::ranges::find(words, word) != words.end();
 }
 
-std::string
-in_lower_case(std::string_view text)
-{
-	std::string lower(text);
-
-	std::ranges::transform(lower, lower.begin(), [](unsigned char byte) { return std::tolower(byte); });
-	return lower;
-}
-
 /* The string, word or sign with which a text begins. */
 std::string_view
 first_token(std::string_view json)
@@ -67,7 +58,7 @@ first_value(std::string_view json)
 bool
 is_label(std::string_view token, const std::vector<std::string> &names)
 {
-	const std::string text = token.starts_with('"') ? in_lower_case(token) : "";
+	const std::string text = token.starts_with('"') ? lower_case(token) : "";
 
 	return std::ranges::any_of(names, [&](const std::string &name) { return text.find(name) != std::string::npos; });
 }
@@ -108,7 +99,7 @@ replace_values(std::string_view json, const std::vector<std::string> &names,
 
 		if (is_key)
 		{
-			field = in_lower_case(token.substr(1, token.size() - 2));
+			field = lower_case(token.substr(1, token.size() - 2));
 			is_labelled = !open_objects.empty() && open_objects.back() &&
 						  (is_one_of(field, {"v", "val"}) || field.find("value") != std::string::npos);
 			out += token = json.substr(0, token.size() + 2);
@@ -208,7 +199,7 @@ Mask::Mask(std::string_view what)
 	{
 		end = what.find(',', at);
 
-		std::string name = in_lower_case(what.substr(at, end - at));
+		std::string name = lower_case(what.substr(at, end - at));
 
 		name.erase(name.find_last_not_of(' ') + 1);
 		name.erase(0, name.find_first_not_of(' '));
@@ -240,7 +231,7 @@ Mask::hides_cause(std::string_view cause) const
 bool
 Mask::is_secret(const std::string &field, std::string_view value) const
 {
-	const std::string text = value.starts_with('"') ? in_lower_case(value) : "";
+	const std::string text = value.starts_with('"') ? lower_case(value) : "";
 
 	/* Celery sends outcomes as messages, and puts arguments that are not plain JSON into "body", in base64 */
 	if (is_one_of(field, {"result", "exception", "traceback"}) ||

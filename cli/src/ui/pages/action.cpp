@@ -148,7 +148,8 @@ confirmation_after(Request &request, const ActionParameters &typed, Error error)
 
 	if (!request.part(ignored, [&](Data &) { preview = preview_with(request, typed); }))
 	{
-		preview = preview_with(request, {});
+		preview =
+			preview_with(request, typed.contains("zone") ? ActionParameters{*typed.find("zone")} : ActionParameters());
 		/* what it says of other values is not true of these */
 		if (preview.asks_first)
 			preview.effect.clear();
