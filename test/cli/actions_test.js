@@ -69,7 +69,7 @@ test('dead letters', async (t) => {
   await act(page, 'correct', { queue: 'mail', id }, { touches: '1 job', fill: { message: '{\n"to": "ann@example.com"\n}' }, sql: 'message => \'{"to": "ann@example.com"}\'' });
   assert.equal(states(t, '{"to": "ann@example.com"}'), 'ready');
   await act(page, 'retry-dead', { queue: 'mail', error: 'invalid' },
-    { touches: '1 dead letter', fill: { delay: '1h' }, sql: /retry_dead\('mail', error => 'invalid', before => '.*', max_rows => 1, delay => '1h'\)/ });
+    { touches: '1 dead letter', fill: { delay: '1h' }, sql: /retry_dead\('mail', before => '.*', error => 'invalid', max_rows => 1, delay => '1h'\)/ });
   assert.equal(states(t, '{"to": "bob@"}'), 'scheduled');
   await act(page, 'correct', { queue: 'orders', id: 3 }, { touches: '1 dead letter', fill: { payload: '\\x01', out_of_order: 'yes' },
     sql: /push_bytes.*x01.*delete_dead/ });

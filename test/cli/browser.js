@@ -73,7 +73,8 @@ class Trial {
   // Starts a queen ui, and returns { address (with the token), origin, local (where it listens), log, stop(signal) }.
   async serve(args = [], environment = {}) {
     const listen = args.includes('--listen') ? [] : ['--listen', '0'];
-    const child = spawn('queen', ['ui', '--timeout', `${PATIENCE}ms`, ...listen, ...args],
+    const timeout = args.includes('--timeout') ? [] : ['--timeout', `${PATIENCE}ms`];
+    const child = spawn('queen', ['ui', ...timeout, ...listen, ...args],
       { env: { ...process.env, PGDATABASE: this.database, ...environment } });
     const ended = once(child, 'close');
     const server = { log: '', stop: (signal) => { child.kill(signal); return ended; } };

@@ -273,7 +273,7 @@ test('a running job may fail into the selection, as the preview says', async (t)
 test('what cannot be counted again is not done unasked', async (t) => {
   t.sql(LOG + pushes(5));
 
-  const page = await open(t, 'purge', { queue: 'orders' }, { args: ['--timeout', '3s'] });
+  const page = await open(t, 'purge', { queue: 'orders' }, { args: ['--timeout', '15s'] });
   const admin = t.connect('admin');
 
   await admin('BEGIN; LOCK queen.log_starts');

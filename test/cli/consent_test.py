@@ -1,10 +1,11 @@
-"""What the commands say before they destroy something, against what then happens. confirm_test.js does so for the pages."""
+"""What the commands say before they destroy something, against what then happens."""
 # tier: quick
 from harness import ask, contains, equal, main, test
 
 
 def push(db, first, last):
-    db.sql("SELECT queen.push('orders', to_jsonb(n), partition => (n %% 3)::text) FROM generate_series(%s, %s) n", first, last)
+    db.sql("SELECT queen.push('orders', to_jsonb(n), partition => (n %% 3)::text) FROM generate_series(%s, %s) n",
+           first, last)
 
 
 def log(db, count):
@@ -13,7 +14,8 @@ def log(db, count):
 
 
 def unread(db):
-    return sorted(row[0] for row in db.sql("SELECT message FROM queen.pop('orders', 'billing', 100, max_partitions => 10)"))
+    rows = db.sql("SELECT message FROM queen.pop('orders', 'billing', 100, max_partitions => 10)")
+    return sorted(row[0] for row in rows)
 
 
 @test
@@ -43,7 +45,8 @@ def times(db):
     """times are read in the session's zone, with spaces and in any case"""
     log(db, 1)
     seek = ("seek", "orders", "-g", "billing", "--dry-run", "--format", "table", "--time")
-    for typed, understood in (("2026-01-31 09:00 ", "2026-01-31 09:00:00+01"), ("2026-07-31T09:00Z", "2026-07-31 11:00:00+02"),
+    for typed, understood in (("2026-01-31 09:00 ", "2026-01-31 09:00:00+01"),
+                              ("2026-07-31T09:00Z", "2026-07-31 11:00:00+02"),
                               ("31 Jan 2026", "2026-01-31 00:00:00+01"), ("1 Hour AGO", "1h ago"), ("2D", "2d ago"),
                               ("0:00", " 00:00:00+0"), ("20260131T090000Z", "10:00:00+01"),
                               ("31 Jan 2026 UTC", "01:00:00+01"), ("1H 30M", "1h ago")):
@@ -63,7 +66,8 @@ def cancel(db):
     job = db.value("SELECT message_id::text FROM queen.list_jobs('mail', 'ready')")
     status, seen = ask(db, "queen cancel mail " + job, answer=b"n\n")
     contains(seen, "1 other job will die", "Bind", "nothing was changed")
-    status, seen = ask(db, "queen cancel mail --all", answer=b"y\n", meanwhile=lambda: db.sql("SELECT queen.enqueue('mail', '3')"))
+    status, seen = ask(db, "queen cancel mail --all", answer=b"y\n",
+                       meanwhile=lambda: db.sql("SELECT queen.enqueue('mail', '3')"))
     contains(seen, "1 other job will die", 'skips the next run of 1 cron rule: "nightly"', "Cancelled 2 jobs.")
     equal((status, db.sql("SELECT state, message FROM queen.list_jobs('mail')")), (0, [("ready", 3), ("scheduled", 0)]))
 

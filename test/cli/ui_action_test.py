@@ -38,7 +38,7 @@ def counted(db):
         assert "Retried" not in visitor.outcome(done).text
         contains(site.log(), 'role "postgres", retry-dead on queue "mail": Retried 3 dead letters.')
 
-        again = visitor.outcome(visitor.post(target, form))
+        again = visitor.outcome(visitor.post(target, {**form, "csrf": visitor.form(PAUSE)["csrf"]}))
         contains(again.body, 'class="notice warning"', "Nothing was changed.")
         equal(dead(db), 2)
 
@@ -105,7 +105,8 @@ def inputs(db):
         for typed in ({"message": '{"n": </textarea>'}, {"message": '{"n": 8}', "delay": "soon"}):
             refused = visitor.confirm(target, **typed)
             equal(refused.status, 422)
-            contains(refused.text, 'invalid value "soon"' if "delay" in typed else "invalid input syntax", typed["message"])
+            contains(refused.text, 'invalid value "soon"' if "delay" in typed else "invalid input syntax",
+                     typed["message"])
         equal(dead(db), 1)
 
         message = {"text": "ü\u202e" * 500000}
