@@ -45,7 +45,8 @@ groups:
             or (increase(queen_group_rejections_total[2m]) - increase(queen_group_messages_completed_total[2m]) >= 10
               unless ((increase(queen_group_rejections_total[2m] offset 2m) - increase(queen_group_messages_completed_total[2m] offset 2m) < 10
                 or queen_group_rejections_total unless queen_group_rejections_total offset 3m) and on (instance, datname) queen:problems{code=""}))
-          ) unless ignoring (type, state, cause) last_over_time(queen_job_type_trouble_seconds{state="failing"}[3m])
+          ) unless ignoring (type, state, cause) (last_over_time(queen_job_type_trouble_seconds{state="failing"}[3m])
+            unless ignoring (code, subject, state, cause) label_replace(queen:problems{code="failing_jobs"} == 0, "type", "$1", "subject", "(.*)"))
           unless ignoring (code) queen:problems{code="blocked_partitions"}
         for: 30s
         labels: {severity: warning}
@@ -70,7 +71,10 @@ groups:
 
       # For single jobs among others that succeed. One that waits its turn once raises no alert.
       - alert: QueenJobsKeepWaiting
-        expr: max without (code) (queen:problems{code="postponed_jobs"}) > 0 unless on (instance, datname, tenant, queue) queen_job_type_trouble_seconds{state="postponed"}
+        expr: |
+          max without (code) (queen:problems{code="postponed_jobs"}) > 0
+          unless on (instance, datname, tenant, queue) (queen_job_type_trouble_seconds{state="postponed"}
+            unless ignoring (code, subject, state, cause) label_replace(queen:problems{code="postponed_jobs"} == 0, "type", "$1", "subject", "(.*)"))
         for: 15m
         labels: {severity: warning}
         annotations:

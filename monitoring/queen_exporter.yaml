@@ -145,15 +145,15 @@ queen_queue_trouble:
       t.failures
     FROM (SELECT tenant, queue, (pg_catalog.array_agg(last_cause ORDER BY last_error_at DESC NULLS LAST))[1] AS cause,
         sum(failed_by_minute[59] + failed_by_minute[60]) AS failures, sum(completed_by_minute[59] + completed_by_minute[60]) AS completions
-      FROM queen.stat_job_types(options => '{"public": true}') GROUP BY tenant, queue HAVING every(state <> 'failing')) t
-    WHERE CASE WHEN t.failures >= t.completions + 10 THEN (t.tenant, t.queue) IN (SELECT tenant, queue FROM queen.list_problems(max_rows => 2147483647) WHERE code = 'failing_jobs') END
+      FROM queen.stat_job_types(options => '{"public": true}') WHERE state <> 'failing' GROUP BY tenant, queue) t
+    WHERE CASE WHEN t.failures >= t.completions + 10 THEN (t.tenant, t.queue) IN (SELECT tenant, queue FROM queen.stat_problems(max_rows => 2147483647) WHERE code = 'failing_jobs' AND subject IS NULL) END
     ORDER BY t.failures DESC LIMIT 100
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
     - queue: { usage: "LABEL", description: "Queue" }
     - cause: { usage: "LABEL", description: "The class of the last error, or its cause if the queue has the option expose_errors" }
-    - failures: { usage: "GAUGE", description: "Failed attempts in this minute and the last, if the queue is failing, but none of its types alone; absent otherwise" }
+    - failures: { usage: "GAUGE", description: "Failed attempts in this minute and the last, if the types that are not failing alone do so together; absent otherwise" }
 
 # Likewise: only while jobs wait and dead letters exist, and none of queen's tables is locked.
 queen_flow_trouble:

@@ -6,7 +6,7 @@ CREATE TABLE queen.dismissals (
 	problem         bigint      NOT NULL,               -- a hash of its code, and of the names that it is about
 	seen_at         timestamptz NOT NULL,
 	weight          bigint      NOT NULL,               -- it comes back if it becomes more severe, or concerns more
-	code            text        NOT NULL COLLATE "C",   -- then a slash and the errors that were seen: see src/monitor/problem.h
+	code            text        NOT NULL COLLATE "C",   -- then a slash and the causes that were seen: see src/monitor/dismissals.cpp
 	role_name       text        NOT NULL COLLATE "C",
 	PRIMARY KEY (queue_id, problem)
 );

@@ -25,8 +25,5 @@ CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at) WHERE expire
 -- 1.4 subtracted a job in the shard of the process that had taken it
 ALTER TABLE queen.queue_priority_state_shard DROP CONSTRAINT IF EXISTS queue_priority_state_shard_count_check;
 
--- 1.4 did not count the dead letters that it dismissed
-UPDATE queen.dismissals SET weight = 9223372036854775807 WHERE code ~ '_dead_letters$';
-
 -- 1.4 gave up an open group of results, and with it its job, after a year
 UPDATE queen.results SET expires_at = 'infinity' WHERE key IN (SELECT key FROM queen.results WHERE state = 'gathering');

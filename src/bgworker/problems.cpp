@@ -172,13 +172,15 @@ int64
 add_queues(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const QueueRow &only, int64 max_rows, Listed listed,
 		   LocalArray<Problem> *problems)
 {
+	search_begin();
+
 	const bool is_one = only.queue_id != 0;
 	const Dismissals dismissals = dismissals_read();
 	const auto is_hidden = [&](const Problem &problem) { return !listed.has(problem.is_dismissed); };
 
 	handler_problems_find(fcinfo, tenant, is_one ? &only : nullptr, problems);
 	for (Problem &of_handler : *problems)
-		of_handler.errors = error_bits(of_handler.detail);
+		of_handler.causes = {{hash_of_error(of_handler.detail)}};
 	flow_problems_find(fcinfo, tenant, only.queue_id, problems);
 	loss_problems_find(fcinfo, tenant, only.queue_id, problems);
 	capture_problems_find(fcinfo, is_one ? &only.tenant : tenant, is_one ? only.name : nullptr, problems);
@@ -191,22 +193,21 @@ add_queues(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const QueueRow &onl
 	const int64 found = queue_problems_find(fcinfo, tenant, only.queue_id, max_rows, dismissals, listed, problems);
 	const int64 left_out = found - (problems->count - so_far);
 
-	if (has_met_lock())
-		problems->append({Severity::notice, "incomplete_statistics", "Some problems could not be looked for",
-						  "A table of queen is locked.", "If this lasts, pg_locks shows who has the lock."});
+	if (const char *gap = search_end())
+		problems->append({Severity::warning, "incomplete_statistics", "Some problems could not be looked for", gap,
+						  "Until that ends, this list may lack problems."});
 	/* only now, or the dismissal of failing types would bring up the problems that they stand for */
 	problems->count = (int) (std::remove_if(problems->begin(), problems->end(), is_hidden) - problems->begin());
 	return left_out;
 }
 
-/* The bits of an error would let a role that may not read it check a guess. */
+/* The hash of an error would let a role that may not read it check a guess. */
 const char *
 as_seen(const Problem &problem)
 {
 	Dismissal seen = dismissal_of(problem);
 
-	if (seen.errors != 0 && !may_see_errors(problem.tenant, problem.queue))
-		seen.errors = PG_UINT64_MAX;
+	seen.has_any_cause = seen.causes.kept[0] != 0 && !may_see_errors(problem.tenant, problem.queue);
 	return dismissal_as_text(seen);
 }
 
@@ -243,7 +244,6 @@ queen_list_problems(PG_FUNCTION_ARGS)
 
 	if (has_argument(fcinfo, arg_queue))
 		queue_get(tenant != nullptr ? tenant : setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
-	(void) has_met_lock();
 	add_status(&problems, sees_all_queues);
 	add_collector(&problems, sees_all_statistics(fcinfo));
 	if (sees_all_queues)

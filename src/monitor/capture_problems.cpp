@@ -26,7 +26,7 @@ void
 examine_capture(const Capture &found, LocalArray<Problem> *problems)
 {
 	/* a table that is being altered would look broken */
-	if (!ConditionalLockRelationOid(found.source, AccessShareLock))
+	if (!try_to_lock(found.source))
 		return;
 
 	const Capture capture = capture_of_trigger(found.trigger);
@@ -42,7 +42,7 @@ examine_capture(const Capture &found, LocalArray<Problem> *problems)
 						  .tenant = &found.tenant,
 						  .queue = capture.queue,
 						  .subject = table_name(capture.source),
-						  .errors = error_bits(obstacle.message)});
+						  .causes = {{hash_of_error(obstacle.message)}}});
 	UnlockRelationOid(found.source, AccessShareLock);
 }
 
@@ -51,12 +51,12 @@ examine_gaps(const QueueRow *queue, const GroupRow &group, std::span<const Gap> 
 {
 	const char *name = quote_literal_cstr(queue->name);
 	const Gap *latest = nullptr;
-	uint64 causes = 0;
+	CauseSet causes = {};
 
 	for (const Gap &gap : gaps)
 		if (!names_have(gap.rebuilt, group.name))
 		{
-			causes |= error_bits(gap.cause);
+			causes.add(hash_of_error(gap.cause));
 			latest = latest == nullptr || gap.note.at > latest->note.at ? &gap : latest;
 		}
 	if (latest != nullptr)
@@ -74,7 +74,7 @@ examine_gaps(const QueueRow *queue, const GroupRow &group, std::span<const Gap> 
 			 .queue = queue->name,
 			 .group = group.name,
 			 .seen_at = latest->note.at,
-			 .errors = causes});
+			 .causes = causes});
 }
 
 Problem
@@ -102,7 +102,7 @@ problem_of_resend(const QueueRow *queue, const Resend &resend)
 		.tenant = DatumGetUUIDP(queue->values[queue_col_tenant]),
 		.queue = queue->name,
 		.group = resend.group,
-		.errors = error_bits(resend.error)};
+		.causes = {{resend.error != nullptr ? hash_of_error(resend.error) : 0}}};
 }
 
 /* For a producer, who may know neither the groups nor the rows. */

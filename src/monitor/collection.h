@@ -12,6 +12,7 @@
 #include "queue/priorities.h"
 #include "queue/queues.h"
 #include "server/memory/containers.h"
+#include "workqueue/stats/cause_set.h"
 
 namespace queen
 {
@@ -102,12 +103,11 @@ struct Tally
 	int64 count = 0;
 	TimestampTz first = DT_NOEND;
 	TimestampTz last = DT_NOBEGIN;
-	uint64 errors = 0; /* see error_bits in problem.h */
 
 	void
 	add(const Tally &more)
 	{
-		*this = {count + more.count, Min(first, more.first), Max(last, more.last), errors | more.errors};
+		*this = {count + more.count, Min(first, more.first), Max(last, more.last)};
 	}
 };
 
@@ -125,6 +125,7 @@ struct JobTrouble
 	Tally jobs;
 	int64 worst; /* the failures, the interruptions or the running time of the example */
 	core::Uuid example;
+	CauseSet causes;
 };
 
 struct JobTroubles
@@ -148,6 +149,7 @@ struct Blocks
 	Tally stuck;	/* partitions that will not go on by themselves soon, by the time of their failing message */
 	int64 worst_id; /* the one of those with the most failures */
 	int32 worst_failures;
+	CauseSet causes;				   /* their failing messages, and the errors */
 	BlockedPartition largest[10] = {}; /* of all blocked partitions, by falling lag */
 };
 
@@ -184,7 +186,8 @@ struct QueueState
 	double bytes;						/* of a log queue */
 	Demand demand;						/* of a work queue */
 	int64 min_age;						/* the part of `delay` that a full window does not end */
-	int64 consumers;					/* not collected: see attendance.h */
+	CauseSet timer_errors;
+	int64 consumers; /* not collected: see attendance.h */
 };
 
 /* The bytes of a QueueState that a pass over all queues reads: those before Trend.counts, roughly. */

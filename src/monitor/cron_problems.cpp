@@ -25,6 +25,9 @@ constexpr int64 many_skipped = 3;
 constexpr int64 skipping_for_long = USECS_PER_MINUTE;
 constexpr int64 unfinished_for_long = 3 * USECS_PER_HOUR;
 
+/* Of those whose last run has failed or was left out. */
+constexpr int max_rules = 20000;
+
 struct RuleCase
 {
 	JobFinder *finder;
@@ -176,6 +179,7 @@ cron_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const char 
 	const LocalArray<TimerName> names = cron_rules_with_open_runs(tenant, queue);
 	JobFinder finder;
 	RuleTable rules;
+	int examined = 0;
 
 	if (names.count == 0 || !try_to_read({Table::log_timer_rules}) || !try_to_read_jobs())
 		return;
@@ -188,6 +192,11 @@ cron_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const char 
 
 		if (!may_use_queue(fcinfo, Right::admin, name.queue) || !keyed_row_find(&rules, &name, finder.snapshot, &row))
 			continue;
+		if (++examined > max_rules)
+		{
+			search_note_gap("Too many cron rules have failed, are paused or skip runs. Ask for one queue at a time.");
+			break;
+		}
 		(void) queue_find(name.tenant, name.queue, &of);
 
 		const RuleCase rule = {

@@ -64,15 +64,48 @@ open_dismissals(IndexScan *scan, LOCKMODE mode)
 	index_scan_open(scan, Table::dismissals, {dismissal_col_queue_id + 1, dismissal_col_problem + 1}, mode);
 }
 
-/* The errors follow the code after a slash. A row without them covers all errors. */
+const char *
+causes_as_text(const Dismissal &dismissal)
+{
+	if (dismissal.has_any_cause)
+		return "";
+
+	const char *text = psprintf("/%x", dismissal.causes.overflow);
+
+	for (const uint32 cause : dismissal.causes.kept)
+		if (cause != 0)
+			text = psprintf("%s.%x", text, cause);
+	return text;
+}
+
+/* Returns the rest of the text. */
+const char *
+read_causes(const char *text, Dismissal *dismissal)
+{
+	uint32 cause;
+	int length;
+
+	dismissal->has_any_cause = sscanf(text, "/%8x%n", &dismissal->causes.overflow, &length) != 1;
+	if (!dismissal->has_any_cause)
+		for (text += length; sscanf(text, ".%8x%n", &cause, &length) == 1; text += length)
+			dismissal->causes.add(cause);
+	return text;
+}
+
+/* The causes follow the code. */
 Dismissal
 read_dismissal(TupleTableSlot *slot)
 {
-	const char *errors = strchr(slot_cstring(slot, dismissal_col_code), '/');
+	const char *code = slot_cstring(slot, dismissal_col_code);
+	Dismissal found = {slot_int8(slot, dismissal_col_problem), slot_int8(slot, dismissal_col_seen_at),
+					   slot_int8(slot, dismissal_col_weight)};
 
-	return {slot_int8(slot, dismissal_col_problem), slot_int8(slot, dismissal_col_seen_at),
-			slot_int8(slot, dismissal_col_weight),
-			errors != nullptr ? (uint64) strtoull(errors + 1, nullptr, 16) : PG_UINT64_MAX};
+	(void) read_causes(code + strcspn(code, "/"), &found);
+	/* 1.4 stored no causes, and did not count these */
+	if (const std::string_view name = code;
+		name.ends_with("_dead_letters") || name == "needs_dead_job" || name == "failing_timers")
+		found.weight = PG_INT64_MAX;
+	return found;
 }
 
 /* The nodes of a cluster may have the same problem, each with its own causes. */
@@ -94,27 +127,25 @@ bool
 Dismissal::covers(const Problem &present) const
 {
 	const TimestampTz began = Max(present.since, present.renewed_at);
-	/* or the problem would come and go while two errors take turns */
-	const uint64 all_errors = present.errors | (present.earlier_at > seen_at ? present.earlier_errors : 0);
 
 	return problem == hash_of_problem(present) &&
 		   seen_at >= (began != 0 ? began : GetCurrentTimestamp() - hidden_without_beginning) &&
-		   weight_of(present) <= weight && (all_errors & ~errors) == 0;
+		   weight_of(present) <= weight && (has_any_cause || causes.includes(present.causes));
 }
 
 Dismissal
 dismissal_of(const Problem &problem)
 {
 	return {hash_of_problem(problem), problem.seen_at != 0 ? problem.seen_at : GetCurrentTimestamp(),
-			weight_of(problem), problem.errors};
+			weight_of(problem), problem.causes};
 }
 
 const char *
 dismissal_as_text(const Dismissal &dismissal)
 {
-	return psprintf("%llx-%llx-%llx-%llx-%llx", (unsigned long long) dismissal.problem,
-					(unsigned long long) this_node(), (unsigned long long) dismissal.seen_at,
-					(unsigned long long) dismissal.weight, (unsigned long long) dismissal.errors);
+	return psprintf("%llx-%llx-%llx-%llx%s", (unsigned long long) dismissal.problem, (unsigned long long) this_node(),
+					(unsigned long long) dismissal.seen_at, (unsigned long long) dismissal.weight,
+					causes_as_text(dismissal));
 }
 
 LocalArray<Dismissal>
@@ -124,18 +155,21 @@ dismissals_from_text(const char *text)
 
 	do
 	{
-		unsigned long long problem, node, seen_at, weight, errors;
+		unsigned long long problem, node, seen_at, weight;
 		int length = 0;
 
-		if (sscanf(text, "%16llx-%16llx-%16llx-%16llx-%16llx %n", &problem, &node, &seen_at, &weight, &errors,
-				   &length) != 5)
+		if (sscanf(text, "%16llx-%16llx-%16llx-%16llx%n", &problem, &node, &seen_at, &weight, &length) != 4)
 			ereport(ERROR, errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 					errmsg("invalid value for option as_seen: %s",
 						   json_string(pnstrdup(text, (Size) pg_mbcliplen(text, (int) strlen(text), 100)))),
 					errhint("Pass values of the column as_seen of queen.stat_problems(), separated by spaces."));
+
+		Dismissal seen = {(int64) problem, (TimestampTz) seen_at, (int64) weight};
+
+		text = read_causes(text + length, &seen);
+		text += strspn(text, " ");
 		if (node == this_node())
-			found.append({(int64) problem, (TimestampTz) seen_at, (int64) weight, (uint64) errors});
-		text += length;
+			found.append(seen);
 	} while (*text != '\0');
 	return found;
 }
@@ -184,11 +218,13 @@ dismissal_store(int64 queue_id, const Problem &problem)
 	ItemPointerData tid;
 	IndexScan scan;
 	const auto add_earlier = [&](TupleTableSlot *slot) {
+		Dismissal both = read_dismissal(slot);
+
 		tid = slot->tts_tid;
-		/* the errors that were dismissed since the problem began stay so */
-		if (const Dismissal earlier = read_dismissal(slot);
-			problem.since != 0 && earlier.seen_at >= problem.since && earlier.errors != PG_UINT64_MAX)
-			dismissal.errors |= earlier.errors;
+		both.causes.add(dismissal.causes);
+		/* a job shows only its last error, and two may take turns */
+		if (problem.since != 0 && both.seen_at >= problem.since && both.causes.overflow == 0)
+			dismissal.causes = both.causes;
 	};
 
 	open_dismissals(&scan, RowExclusiveLock);
@@ -200,7 +236,7 @@ dismissal_store(int64 queue_id, const Problem &problem)
 		Int64GetDatum(dismissal.problem),
 		TimestampTzGetDatum(dismissal.seen_at),
 		Int64GetDatum(dismissal.weight),
-		CStringGetTextDatum(psprintf("%s/%llx", problem.code, (unsigned long long) dismissal.errors)),
+		CStringGetTextDatum(psprintf("%s%s", problem.code, causes_as_text(dismissal))),
 		CStringGetTextDatum(GetUserNameFromId(GetUserId(), false))};
 	const bool nulls[dismissal_cols] = {};
 

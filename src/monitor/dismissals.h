@@ -17,7 +17,8 @@ struct Dismissal
 	int64 problem; /* a hash of its code and of what it is about */
 	TimestampTz seen_at;
 	int64 weight;
-	uint64 errors;
+	CauseSet causes;
+	bool has_any_cause; /* the causes are unknown, and are not compared */
 
 	/* Is it the same problem, and has it no new cause? */
 	bool covers(const Problem &present) const;
@@ -54,7 +55,7 @@ struct Listed
 	}
 };
 
-/* Waits for no lock: while the table is locked, there are none. */
+/* While the table is locked, there are none. */
 Dismissals dismissals_read();
 
 /* These wait for another change of the same dismissal. */

@@ -16,8 +16,9 @@ namespace queen
 namespace
 {
 
-/* Of each queue, once a job has been found. */
+/* Of each queue: once a job has been found, and until then. */
 constexpr int max_examined = 1000;
+constexpr int max_searched = 100000;
 
 bool
 has_dead_links()
@@ -56,7 +57,8 @@ examine_flows(JobFinder *finder, IndexScan *scan, const QueueRow *queue, LocalAr
 
 	/* the newest first, since the links of jobs that have given up stay as long as the dead letter */
 	for (index_scan_start(scan, {queue->queue_id});
-		 (examined < max_examined || count == 0) && index_scan_next(scan, BackwardScanDirection); examined++)
+		 examined < (count > 0 ? max_examined : max_searched) && index_scan_next(scan, BackwardScanDirection);
+		 examined++)
 		if (const JobLink link = link_read(scan->slot); link.job.id != last && is_held_up(finder, link))
 		{
 			last = link.job.id;
@@ -65,6 +67,8 @@ examine_flows(JobFinder *finder, IndexScan *scan, const QueueRow *queue, LocalAr
 			if (link.dead_since < oldest.dead_since)
 				oldest = link;
 		}
+	if (count == 0 && examined == max_searched)
+		search_note_gap("Too many jobs have needed dead ones. queen.delete_dead() removes what is settled.");
 
 	const char *dead_queue = count > 0 ? job_finder_queue_name(finder, oldest.need.queue_id) : nullptr;
 

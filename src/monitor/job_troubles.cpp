@@ -23,6 +23,7 @@ void
 add_trouble(JobTrouble *trouble, const JobTrouble &more)
 {
 	trouble->jobs.add(more.jobs);
+	trouble->causes.add(more.causes);
 	if (more.worst > trouble->worst)
 	{
 		trouble->worst = more.worst;
@@ -30,19 +31,29 @@ add_trouble(JobTrouble *trouble, const JobTrouble &more)
 	}
 }
 
+/* Add a job that is itself the cause. */
+void
+add_as_cause(JobTrouble *trouble, const MessageRow &row, TimestampTz at, int64 badness)
+{
+	const core::Uuid id = uuid_from_datum(row.values[message_col_id]);
+
+	add_trouble(trouble, {{1, at, at}, badness, id, {{hash_of_cause(&id, sizeof(id))}}});
+}
+
 /* Add a job that an error has sent back. */
 void
 add_with_error(JobTrouble *trouble, TupleTableSlot *slot, int64 badness, MemoryContext per_job)
 {
 	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
-	JobTrouble job = {{1, enqueued_at, enqueued_at}, badness, uuid_from_datum(slot_datum(slot, message_col_id))};
+	JobTrouble job = {
+		{1, enqueued_at, enqueued_at}, badness, uuid_from_datum(slot_datum(slot, message_col_id)), {{unread_error}}};
 
 	if (trouble->jobs.count < max_errors_read)
 		with_row_context(per_job, [&] {
 			MessageRow row;
 
 			message_row_read(slot, &row);
-			job.jobs.errors = error_bits(slot, message_col_last_error, type_of_row(&row));
+			job.causes = {{hash_of_error(slot, message_col_last_error, type_of_row(&row))}};
 		});
 	add_trouble(trouble, job);
 }
@@ -79,8 +90,7 @@ note_running(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, Timest
 
 	if (overdue_at > now)
 		return agenda_foresee(Chore::statistics, overdue_at);
-	add_trouble(&troubles->overdue,
-				{{1, started_at, started_at}, now - started_at, uuid_from_datum(row.values[message_col_id])});
+	add_as_cause(&troubles->overdue, row, started_at, now - started_at);
 	troubles->holds_up_flow |= (row.flow & flow_is_needed) != 0;
 }
 
@@ -103,8 +113,7 @@ note_restarted(JobTroubles *troubles, TupleTableSlot *slot)
 
 	message_row_read(slot, &row);
 	if (const int32 count = interruptions_of(&row); count >= many_interruptions)
-		add_trouble(&troubles->restarted,
-					{{1, enqueued_at, enqueued_at}, count, uuid_from_datum(row.values[message_col_id])});
+		add_as_cause(&troubles->restarted, row, enqueued_at, count);
 }
 
 } // namespace

@@ -102,10 +102,10 @@ struct Group
 	int64 log_id;
 	const GroupRow *row;
 	GroupState *state;
-	uint64 bit;		   /* in WatchedPartition.groups; 0 after a queue's first 64 groups, which then cost a seek each */
-	const Group *next; /* of the same queue */
-	int64 min_age;	   /* of its queue */
-	Tally was_stuck;   /* in the previous collection */
+	uint64 bit;			/* in WatchedPartition.groups; 0 after a queue's first 64 groups, which then cost a seek each */
+	const Group *next;	/* of the same queue */
+	int64 min_age;		/* of its queue */
+	CauseSet was_stuck; /* in the previous collection */
 };
 
 struct Log
@@ -175,8 +175,10 @@ add_if_stuck(LogStatePass *pass, const Group *group, const WatchedPartition *end
 		return;
 
 	const bool waits_long = retry_at >= pushed_at + long_block && (failures > 2 || retry_at > pass->now + short_retry);
-	const bool was_stuck = pushed_at >= group->was_stuck.first && pushed_at <= group->was_stuck.last;
-	const bool reads_error = cursor->last_error != nullptr && blocks->stuck.count < max_errors_read;
+	const int64 message[] = {ends->partition_id, committed};
+	const uint32 cause = hash_of_cause(message, sizeof(message));
+	/* among more than are remembered, a second failure must tell */
+	const bool was_stuck = group->was_stuck.has(cause) || (group->was_stuck.overflow != 0 && failures > 1);
 
 	if (failures < many_failures && !waits_long && !was_stuck)
 		return;
@@ -185,7 +187,11 @@ add_if_stuck(LogStatePass *pass, const Group *group, const WatchedPartition *end
 		blocks->worst_id = ends->partition_id;
 		blocks->worst_failures = failures;
 	}
-	blocks->stuck.add({1, pushed_at, pushed_at, reads_error ? error_bits(text_to_cstring(cursor->last_error)) : 0});
+	blocks->stuck.add({1, pushed_at, pushed_at});
+	blocks->causes.add(cause);
+	if (blocks->stuck.count <= max_errors_read)
+		blocks->causes.add(
+			hash_of_error(cursor->last_error != nullptr ? text_to_cstring(cursor->last_error) : nullptr));
 }
 
 void
@@ -378,7 +384,7 @@ recall_stuck(LogStatePass *pass)
 
 	for (int i = 0; i < rows.group_count; i++)
 		if (Group *group = pass->groups.find(rows.group(i).group_id))
-			group->was_stuck = rows.group(i).blocks.stuck;
+			group->was_stuck = rows.group(i).blocks.causes;
 	published_close(&rows);
 }
 

@@ -1,11 +1,9 @@
 /*
  * problem.cpp: see problem.h.
  *
- * Raises. Locks: only tables, without waiting. Runs in backends and in the keeper, also on a standby.
+ * Raises. Locks: only tables, for which it hardly waits. Runs in backends and in the keeper, also on a standby.
  */
 #include "monitor/problem.h"
-
-#include <utility>
 
 #include "core/error_headlines.h"
 #include "message/causes.h"
@@ -17,50 +15,31 @@ namespace queen
 namespace
 {
 
-constinit bool met_lock = false;
+/* The locks of a short migration, or of the clean-up, are over within so many naps. */
+constexpr int max_naps = 50;
+constexpr long nap_time = 10000;
 
-bool
-try_to_lock(Oid relation)
-{
-	const bool is_locked = ConditionalLockRelationOid(relation, AccessShareLock);
-
-	met_lock |= !is_locked;
-	return is_locked;
-}
-
-uint64
-bits_of(const core::ErrorCause &cause, Name type)
-{
-	return cause_bits(hash_bytes((const unsigned char *) cause.data, (int) cause.size), type);
-}
+constinit int naps_left = 0;
+constinit const char *gap = nullptr;
 
 } // namespace
 
-uint64
-cause_bits(uint32 hash_of_cause, Name type)
+uint32
+hash_of_error(const char *error)
 {
-	const uint64 hash =
-		hash_bytes_extended((const unsigned char *) (type.size > 0 ? type.data : ""), type.size, hash_of_cause);
-	uint64 bits = 0;
+	const core::ErrorCause cause = core::error_cause(error != nullptr ? error : "");
 
-	for (int i = 0; i < 4; i++)
-		bits |= UINT64CONST(1) << (hash >> (6 * i) & 63);
-	return bits;
+	return hash_of_cause(cause.data, cause.size);
 }
 
-uint64
-error_bits(const char *error, Name type)
-{
-	return error != nullptr ? bits_of(core::error_cause(error), type) : 0;
-}
-
-uint64
-error_bits(TupleTableSlot *slot, int column, Name type)
+uint32
+hash_of_error(TupleTableSlot *slot, int column, Name type)
 {
 	bool isnull;
 	const Datum error = slot_getattr(slot, column + 1, &isnull);
+	const core::ErrorCause cause = isnull ? core::error_cause("") : cause_of_error(error);
 
-	return isnull ? 0 : bits_of(cause_of_error(error), type);
+	return hash_of_cause(cause.data, cause.size, type);
 }
 
 const char *
@@ -121,6 +100,28 @@ error_remark(const char *error)
 	return remark->data;
 }
 
+void
+search_begin()
+{
+	naps_left = max_naps;
+	gap = nullptr;
+}
+
+bool
+try_to_lock(Oid relation)
+{
+	for (; !ConditionalLockRelationOid(relation, AccessShareLock); naps_left--)
+	{
+		if (naps_left == 0)
+		{
+			search_note_gap("A table of queen, or a captured one, is locked. pg_locks shows who has the lock.");
+			return false;
+		}
+		pg_usleep(nap_time);
+	}
+	return true;
+}
+
 bool
 try_to_read(std::initializer_list<Table> tables)
 {
@@ -146,10 +147,17 @@ try_to_read_jobs()
 	return try_to_read({Table::queues, Table::dead_letters, Table::messages, Table::job_steps});
 }
 
-bool
-has_met_lock()
+void
+search_note_gap(const char *reason)
 {
-	return std::exchange(met_lock, false);
+	gap = reason;
+}
+
+const char *
+search_end()
+{
+	naps_left = 0;
+	return gap;
 }
 
 } // namespace queen

@@ -8,6 +8,7 @@
 #include "queue/queues.h"
 #include "server/memory/containers.h"
 #include "server/tables/relations.h"
+#include "workqueue/stats/cause_set.h"
 
 namespace queen
 {
@@ -35,22 +36,17 @@ struct Problem
 	TimestampTz renewed_at; /* when its latest cause arose, if that was after since */
 	TimestampTz seen_at;	/* as of when it is described; 0: now */
 	int64 extent;			/* the number of its causes, if their times do not tell new ones */
-	uint64 errors;			/* see error_bits */
-	uint64 earlier_errors;	/* those before, and when they last occurred */
-	TimestampTz earlier_at;
+	CauseSet causes;
 	bool is_dismissed;
 };
 
-/*
- * A set of errors is a Bloom filter of 64 bits. These return the bits of one error, or 0 for none. Errors with the same cause
- * (core/error_cause.h) and job type have the same bits.
- */
-uint64 error_bits(const char *error, Name type = {});
-uint64 error_bits(TupleTableSlot *slot, int column, Name type = {});
-uint64 cause_bits(uint32 hash_of_cause, Name type = {});
+/* The same for errors with the same cause (core/error_cause.h) and job type. Null counts as an empty error. */
+uint32 hash_of_error(const char *error);
+uint32 hash_of_error(TupleTableSlot *slot, int column, Name type = {});
 
 /* Finding an error's cause takes time, so a collection does it for only so many jobs, partitions or timers of a queue. */
 inline constexpr int64 max_errors_read = 1000;
+inline constexpr uint32 unread_error = 1;
 
 /* "1 job", "12,345 jobs" */
 const char *counted(int64 count, const char *noun);
@@ -65,14 +61,21 @@ const char *error_remark(const char *error);
 const char *hint_for_retrying(const char *queue);
 const char *hint_for_postponed(const char *queue);
 
-/* Lock tables and their indexes for reading, without waiting: a lock may be the very problem that the caller seeks. */
+/* Begin a search for problems, in which the next three wait for half a second in all. Outside of one, they never wait. */
+void search_begin();
+
+/* Lock a relation, or tables and their indexes, for reading. A lock may be the very problem that the caller seeks. */
+bool try_to_lock(Oid relation);
 bool try_to_read(std::initializer_list<Table> tables);
 
 /* The same for the tables of a JobFinder. */
 bool try_to_read_jobs();
 
-/* Has one of those two failed since the last call of this? */
-bool has_met_lock();
+/* The reason is a constant sentence. */
+void search_note_gap(const char *reason);
+
+/* Returns why the search may have missed problems, or null. */
+const char *search_end();
 
 } // namespace queen
 

@@ -126,7 +126,7 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 					 .since = group->blocks.stuck.first,
 					 .count = group->blocks.stuck.count,
 					 .renewed_at = group->blocks.stuck.last,
-					 .errors = group->blocks.stuck.errors});
+					 .causes = group->blocks.causes});
 	else if (group != nullptr && gauges.in_flight > 0 && trend.holding_since <= rows.now - running_for_long &&
 			 gauges.oldest_in_flight <= trend.holding_since)
 		add(Severity::warning, Rule::long_running, trend.holding_since, 1);
@@ -178,17 +178,22 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 bool
 types_have(const ProblemSearch *search, const QueueState &queue, const char *code, const JobTrouble &trouble)
 {
-	uint64 unseen = trouble.jobs.errors;
+	CauseSet unseen = trouble.causes;
 	bool has_any = false;
 
 	for (const Problem &other : *search->others)
 		if (other.queue != nullptr && strcmp(other.queue, queue.name) == 0 && strcmp(other.code, code) == 0 &&
 			memcmp(other.tenant, &queue.tenant, UUID_LEN) == 0)
 		{
+			const Dismissal *dismissal = search->dismissals->find(other);
+
+			if (!other.is_dismissed || dismissal->has_any_cause)
+				return true;
 			has_any = true;
-			unseen &= other.is_dismissed ? ~search->dismissals->find(other)->errors : 0;
+			for (uint32 &cause : unseen.kept)
+				cause = dismissal->causes.has(cause) ? 0 : cause;
 		}
-	return has_any && unseen == 0;
+	return has_any && CauseSet{}.includes(unseen);
 }
 
 /* The figures of types are lost in a crash, and the next retries may be hours away. */
@@ -202,14 +207,14 @@ has_unnoticed_retries(const QueueState &queue)
 void
 examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState &queue)
 {
-	const auto add = [&](Severity severity, Rule rule, const Tally &tally) {
+	const auto add = [&](Severity severity, Rule rule, const Tally &tally, const CauseSet &causes = {}) {
 		add_symptom(search, queue, nullptr,
 					{.severity = severity,
 					 .rule = rule,
 					 .since = tally.first,
 					 .count = tally.count,
 					 .renewed_at = Max(tally.last, 0),
-					 .errors = tally.errors});
+					 .causes = causes});
 	};
 	const JobTroubles &troubles = queue.troubles;
 
@@ -223,7 +228,7 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 	if (queue.late_timers.count > 0)
 		add(Severity::warning, Rule::late_timers, queue.late_timers);
 	if (queue.failing_timers.count > 0)
-		add(Severity::warning, Rule::failing_timers, queue.failing_timers);
+		add(Severity::warning, Rule::failing_timers, queue.failing_timers, queue.timer_errors);
 	if (const Tally &dead = queue.new_dead; dead.last > rows.now - news_period)
 		add(Severity::warning, Rule::new_dead_letters, {Max(dead.count, 1), Min(dead.first, dead.last), dead.last});
 	else if (queue.total.dead >= many_dead)
@@ -237,16 +242,16 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 					troubles.overdue.worst >= running_for_long
 				? Severity::warning
 				: Severity::notice,
-			Rule::long_running, troubles.overdue.jobs);
+			Rule::long_running, troubles.overdue.jobs, troubles.overdue.causes);
 	if (troubles.restarted.jobs.count > 0)
-		add(Severity::warning, Rule::restarted_jobs, troubles.restarted.jobs);
+		add(Severity::warning, Rule::restarted_jobs, troubles.restarted.jobs, troubles.restarted.causes);
 	if (troubles.put_off.jobs.count > 0 && !types_have(search, queue, "postponed_jobs", troubles.put_off))
-		add(Severity::warning, Rule::postponed_jobs, troubles.put_off.jobs);
+		add(Severity::warning, Rule::postponed_jobs, troubles.put_off.jobs, troubles.put_off.causes);
 	if ((troubles.failing.jobs.count == 0 && !has_unnoticed_retries(queue)) ||
 		types_have(search, queue, "failing_jobs", troubles.failing))
 		return;
 	if (troubles.failing.jobs.count > 0)
-		add(Severity::warning, Rule::jobs_keep_failing, troubles.failing.jobs);
+		add(Severity::warning, Rule::jobs_keep_failing, troubles.failing.jobs, troubles.failing.causes);
 	else
 		add(Severity::notice, Rule::retrying_jobs, {queue.total.retrying});
 }
@@ -262,7 +267,12 @@ examine_consumers(ProblemSearch *search, const PublishedRows &rows, int64 queue_
 			if (const QueueState *queue = rows.find(entry.queue_id);
 				queue != nullptr && search->sees(&queue->tenant, queue->name))
 				add_symptom(search, *queue, rows.find(*queue, entry.group_id),
-							{Severity::warning, Rule::open_transaction, entry.pid, entry.last_take, entry.uncommitted});
+							{.severity = Severity::warning,
+							 .rule = Rule::open_transaction,
+							 .pid = entry.pid,
+							 .since = entry.last_take,
+							 .count = entry.uncommitted,
+							 .renewed_at = entry.last_take + old_after});
 }
 
 /* Returns false if a drop, purge, pause or resume has ended the symptom since the collection. */

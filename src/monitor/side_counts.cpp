@@ -38,6 +38,7 @@ struct SideCounts
 	Tally all_dead;
 	Tally late_timers;
 	Tally failing_timers;
+	CauseSet timer_errors;
 };
 
 /* A table that is counted over and over. */
@@ -84,8 +85,11 @@ tally_row(const Counter *counter, TupleTableSlot *slot, SideCounts *counts)
 			counts->new_dead.add({1, at, at});
 	}
 	else if (DatumGetInt32(slot_datum(slot, timer_col_attempts)) > 0)
-		counts->failing_timers.add(
-			{1, at, at, counts->failing_timers.count < max_errors_read ? error_bits(slot, timer_col_last_error) : 0});
+	{
+		counts->failing_timers.add({1, at, at});
+		if (counts->failing_timers.count <= max_errors_read)
+			counts->timer_errors.add(hash_of_error(slot, timer_col_last_error));
+	}
 	/* it may have been scheduled for the past */
 	else if (const TimestampTz due = Max(at, slot_int8(slot, timer_col_updated_at));
 			 Max(due, slot_int8(slot, timer_col_visible_at)) < counter->counting_from - late_after)
@@ -190,6 +194,7 @@ add_side_count(QueueState *queue, const SideCountsKey &key)
 			for (int i = 0; i < priority_count; i++)
 				queue->gauges[queue->kind == QueueKind::work ? i : 0].*counter.gauge += counts->count[i];
 			queue->new_dead.add(counts->new_dead);
+			queue->timer_errors.add(counts->timer_errors);
 			queue->all_dead.add(counts->all_dead);
 			queue->late_timers.add(counts->late_timers);
 			queue->failing_timers.add(counts->failing_timers);

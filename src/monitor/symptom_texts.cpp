@@ -138,7 +138,6 @@ extent_of(const Symptom &symptom, const QueueState &queue)
 	{
 		case Rule::blocked_partitions:
 		case Rule::jobs_keep_failing:
-		case Rule::restarted_jobs:
 		case Rule::failing_timers:
 			return symptom.count;
 		case Rule::new_dead_letters:
@@ -164,7 +163,7 @@ problem_without_words(const Symptom &symptom, const QueueState &queue, const Gro
 			.group = group != nullptr ? group->name : nullptr,
 			.renewed_at = symptom.renewed_at,
 			.extent = extent_of(symptom, queue),
-			.errors = symptom.errors,
+			.causes = symptom.causes,
 			.is_dismissed = symptom.is_dismissed};
 }
 
@@ -193,7 +192,8 @@ put_into_words(const ProblemSearch *search, const Case &it)
 		found.message = psprintf("%s %s", subject, predicate);
 		found.detail = detail;
 		found.hint = has_handler ? hint_for_handler(symptom.rule, trend, hint) : hint;
-		found.seen_at = it.collected_at;
+		/* consumers are not collected, but read now */
+		found.seen_at = symptom.rule == Rule::open_transaction ? 0 : it.collected_at;
 		return found;
 	};
 

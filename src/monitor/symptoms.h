@@ -59,7 +59,7 @@ struct Symptom
 	int64 queue_id;
 	int64 group_id;
 	TimestampTz renewed_at; /* see Problem */
-	uint64 errors;
+	CauseSet causes;
 	const RosterEntry *lost_worker;
 	bool is_dismissed;
 

@@ -29,7 +29,7 @@ struct OtherTypes
 	core::QueueFailures failures;
 	TimestampTz error_at;
 	const char *error; /* the last one */
-	uint64 errors;
+	CauseSet causes;
 };
 
 const TypeName *
@@ -56,8 +56,7 @@ add_troubled(const TypeStats &stats, bool is_failing, TimestampTz now, LocalArra
 {
 	const core::Streak streak = stats.figures.trouble(setting_failing_after * USECS_PER_SEC, now);
 	const TypeName *name = copy_of(stats.name);
-	const Name type = {name->type, (int) strlen(name->type)};
-	const char *which = type.size > 0 ? psprintf(" of type %s", json_string(name->type)) : " without a type";
+	const char *which = name->type[0] != '\0' ? psprintf(" of type %s", json_string(name->type)) : " without a type";
 	const bool has_error = stats.error_at >= streak.since;
 	const char *outcomes =
 		is_failing ? failures_in_words(streak.bad, streak.completed)
@@ -68,16 +67,15 @@ add_troubled(const TypeStats &stats, bool is_failing, TimestampTz now, LocalArra
 		 .code = is_failing ? "failing_jobs" : "postponed_jobs",
 		 .message = is_failing ? psprintf("Queue \"%s\" has failing jobs%s", name->queue, which)
 							   : psprintf("Queue \"%s\" has jobs%s that are only ever postponed", name->queue, which),
-		 .detail = psprintf("In %s, %s.%s", duration_in_words(now - streak.since), outcomes,
+		 .detail = psprintf("In %s, %s.%s%s", duration_in_words(now - streak.since), outcomes,
+							has_error && stats.causes.kept[1] != 0 ? " Their errors differ." : "",
 							has_error ? error_remark(last_error(stats)) : ""),
 		 .hint = is_failing ? hint_for_retrying(name->queue) : hint_for_postponed(name->queue),
 		 .since = streak.since,
 		 .tenant = &name->tenant,
 		 .queue = name->queue,
 		 .subject = name->type,
-		 .errors = has_error ? cause_bits(hash_of_cause(stats.error), type) : 0,
-		 .earlier_errors = cause_bits(stats.earlier_cause, type),
-		 .earlier_at = stats.earlier_cause_at});
+		 .causes = has_error ? stats.causes : CauseSet{}});
 }
 
 void
@@ -90,7 +88,7 @@ add_to_others(OtherTypes *others, const TypeStats &stats, TimestampTz now)
 		return;
 	if (others->name == nullptr)
 		others->name = copy_of(stats.name);
-	others->errors |= cause_bits(hash_of_cause(stats.error));
+	others->causes.add(stats.causes);
 	if (stats.error_at > others->error_at)
 	{
 		others->error_at = stats.error_at;
@@ -112,7 +110,7 @@ add_failing_queue(const OtherTypes &others, LocalArray<Problem> *problems)
 					  .since = all.since,
 					  .tenant = &others.name->tenant,
 					  .queue = others.name->queue,
-					  .errors = others.errors});
+					  .causes = others.causes});
 }
 
 const char *

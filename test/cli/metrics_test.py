@@ -131,6 +131,8 @@ def spread_failures(db):
     attempt(db, "single", "a" * 12, "no stock")
     equal(labels_of(scrape(db), "queen_queue_trouble_failures", "queue", "cause"), [("spread", "no stock")])
     assert b"trouble" not in db.queen("metrics", PGOPTIONS="-c queen.failing_after=1h").stdout
+    attempt(db, "spread", "z" * 12, "no stock")
+    equal(labels_of(scrape(db), "queen_queue_trouble_failures", "queue"), [("spread",)])
 
 
 @test

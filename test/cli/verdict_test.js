@@ -90,6 +90,8 @@ test('there is no verdict on what queen has not seen', async (t) => {
   assert.match(await verdictFor('no_charts'), /not all is known A part of this page could not be read/);
   await t.connect('locker')('BEGIN; REINDEX INDEX queen.cron_runs_open_idx; SELECT 1');
   assert.match(await verdictFor('postgres'), /^Needs attention 1 Some problems could not be looked for/);
+  await t.connect('second locker')('BEGIN; LOCK queen.dismissals; SELECT 1');
+  assert.match(await verdictFor('postgres'), /^Needs attention 1 Some problems could not be looked for/);
 });
 
 main();

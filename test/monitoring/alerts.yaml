@@ -609,3 +609,23 @@ tests:
           - {labels: '{alertname="QueenSignalsWereNotRead"}', value: 1}
           - {labels: '{alertname="QueenCopyIsWrong"}', value: 1}
       - {expr: *firing, eval_time: 24m, exp_samples: []}
+
+  - name: a dismissed type does not silence the problem of its queue, as an open one does
+    interval: 1m
+    input_series:
+      - *listed
+      - {series: 'queen_job_type_trouble_seconds{queue="a", type="mail", state="failing", cause="full"}', values: '15+60x20'}
+      - {series: 'queen_problem_open{queue="a", subject="mail", code="failing_jobs", severity="warning"}', values: '0x20'}
+      - {series: 'queen_queue_trouble_failures{queue="a"}', values: '12x20'}
+      - {series: 'queen_job_type_trouble_seconds{queue="b", type="poll", state="postponed"}', values: '700+60x20'}
+      - {series: 'queen_problem_open{queue="b", subject="poll", code="postponed_jobs", severity="warning"}', values: '0x20'}
+      - {series: 'queen_problem_open{queue="b", code="postponed_jobs", severity="warning"}', values: '1x20'}
+      - {series: 'queen_job_type_trouble_seconds{queue="c", type="mail", state="failing"}', values: '15+60x20'}
+      - {series: 'queen_queue_trouble_failures{queue="c"}', values: '12x20'}
+    promql_expr_test:
+      - expr: count by (alertname, queue) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="QueenMostAttemptsFail", queue="a"}', value: 1}
+          - {labels: '{alertname="QueenJobsKeepWaiting", queue="b"}', value: 1}
+          - {labels: '{alertname="QueenJobsFail", queue="c"}', value: 1}

@@ -71,13 +71,42 @@ $seen = as_seen('mail');
 fail_jobs('mail', $_, 'timeout') for 'B', 'C';
 is(dismiss('mail', 'failing_jobs', qq{options => '{"as_seen": "$seen"}'}), 1, 'nor is another problem');
 like(problems('mail'), qr/^failing_jobs C, \(/, '... which stays');
-is(sql(q{CREATE ROLE watcher IN ROLE pg_monitor; SET ROLE watcher; SELECT as_seen ~ '-f{16}$' FROM queen.stat_problems('mail') WHERE subject = 'C'}), 't',
+is(sql(q{CREATE ROLE watcher IN ROLE pg_monitor; SET ROLE watcher; SELECT as_seen !~ '/' FROM queen.stat_problems('mail') WHERE subject = 'C'}), 't',
 	'as_seen says nothing of an error that the role may not read');
 foreach my $bad ('""', '"abc"', qq{"$seen x"}, 'null')
 {
 	like(($node->psql('postgres', qq{SELECT queen.dismiss_problem('mail', 'failing_jobs', options => '{"as_seen": $bad}')}))[2],
 		qr/ERROR: .*as_seen.*HINT/s, 'a wrong as_seen is refused');
 }
+
+sub dismiss_as_seen { my $text = as_seen($_[0]); return dismiss(@_, qq{options => '{"as_seen": "$text"}'}) }
+
+# One job fails with each error, in one transaction. Returns the problems.
+sub fail_with
+{
+	my ($queue, $type, @errors) = @_;
+
+	advance_clock(1);
+	sql('BEGIN;' . join('', map { "SELECT queen.enqueue('$queue', '1', type => '$type');
+		SELECT queen.retry(message_id, receipt, '1 day', nullif('$_', '')) FROM queen.dequeue('$queue');" } @errors) . 'COMMIT');
+	return problems($queue);
+}
+
+fail_with('turns', 'T', ('left', 'right') x 3);
+$seen = as_seen('turns');
+fail_with('turns', 'T', 'left');
+is(dismiss('turns', 'failing_jobs', qq{options => '{"as_seen": "$seen"}'}), 1, 'errors that take turns are dismissed as they were seen');
+is(fail_with('turns', 'T', 'right', 'left'), '(failing_jobs T)', '... and stay so');
+is(fail_with('turns', 'T', 'rare', 'right', 'left'), 'failing_jobs T', 'a rare one among them is news');
+is(dismiss_as_seen('turns', 'failing_jobs') . fail_with('turns', 'T', ''), '1failing_jobs T', 'so is a failure without a text');
+unlike(problems('turns', 'detail'), qr/left/, '... for which no older error is quoted');
+is(dismiss_as_seen('turns', 'failing_jobs') . fail_with('turns', 'T', ''), '1(failing_jobs T)', '... and which is dismissed like any other');
+is(scalar(grep { dismiss_as_seen('turns', 'failing_jobs') == 1 && fail_with('turns', 'T', "no $_") eq 'failing_jobs T' } 'aa' .. 'bn'), 40,
+	'however many errors are dismissed, the next one shows');
+sql(q{SELECT queen.enqueue('turns', '1', type => 'T') FROM generate_series(1, 2000); SELECT queen.complete(message_id, receipt) FROM queen.dequeue('turns', 1000);
+	SELECT queen.complete(message_id, receipt) FROM queen.dequeue('turns', 1000)});
+fail_with('turns', 'T', ('left') x 6);
+is(dismiss_as_seen('turns', 'failing_jobs') . fail_with('turns', 'T', 'right'), '1failing_jobs T', 'the errors of an earlier streak are not dismissed');
 
 # ---- single jobs
 
@@ -104,6 +133,40 @@ fail_jobs('hooks', 'Other', 'disk full');
 is(problems('hooks') . dismiss('hooks', 'failing_jobs'), 'failing_jobs Other1', 'a failing type comes first');
 is(problems('hooks'), 'jobs_keep_failing, (failing_jobs Other)', 'but its dismissal does not hide the job of another type');
 
+sql(q{SELECT queen.enqueue('many', '1', type => 'M', max_attempts => 99) FROM generate_series(1, 1001)});
+foreach (1 .. 5)
+{
+	advance_clock(2);
+	sql(q{SELECT queen.retry(message_id, receipt, '1 s', 'away') FROM queen.dequeue('many', 1000) UNION ALL
+		SELECT queen.retry(message_id, receipt, '1 s', 'away') FROM queen.dequeue('many')});
+}
+is(dismiss('many', 'failing_jobs') . problems('many'), '1jobs_keep_failing, (failing_jobs M)', 'a dismissed type does not stand for jobs whose errors were not read');
+
+# ---- hung jobs and open transactions
+
+my $hang = q{SELECT queen.enqueue('hung', '1'); SELECT queen.dequeue('hung', 1, '24 h')};
+
+sql($hang);
+advance_clock(3600);
+sql($hang);
+advance_clock(5.5 * 3600);
+is(problems('hung') . dismiss('hung', 'long_running') . problems('hung'), 'long_running1(long_running)', 'a hung job is dismissed');
+advance_clock(3600);
+is(problems('hung'), 'long_running', 'but not one that was running then, and hangs now');
+
+my @sessions = map { background($node) } 1 .. 2;
+
+sql(q{SELECT queen.enqueue_batch('open', '[1, 2]')});
+foreach my $session (@sessions)
+{
+	$session->query_safe(q{BEGIN; SELECT queen.dequeue('open', 1, '1 h')});
+	advance_clock(360);
+}
+like(problems('open') . dismiss('open', 'open_transaction') . problems('open'), qr/1.*\(open_transaction\)/, 'an open transaction is dismissed');
+advance_clock(360);
+like(problems('open'), qr/(?<!\()open_transaction/, 'but not one that has become old since');
+$_->quit foreach @sessions;
+
 # ---- an event that always fails
 
 sql(q{SELECT queen.create_queue('orders', 'log', '{"retry_delay": "5 min", "max_deliveries": 100}'), queen.subscribe('orders', 'books'), queen.push('orders', '1');
@@ -129,6 +192,25 @@ is(problems('orders'), 'blocked_partitions', 'until it has another error');
 sql(q{SELECT queen.retry_blocked('orders', 'books'); SELECT queen.ack(lease) FROM queen.pop('orders', 'books')});
 is(problems('orders'), '', 'a success ends it');
 
+sql(q{SELECT queen.create_queue('parts', 'log', '{"max_deliveries": 100}'), queen.subscribe('parts', 'g')});
+foreach my $partition ('old', 'a', 'healthy', 'b')
+{
+	sql("SELECT queen.push('parts', '1', partition => '$partition')");
+	advance_clock(1);
+}
+
+sub block { sql("SELECT queen.nack(lease, delay => '$_[1]', error => 'broken') FROM queen.pop('parts', 'g', partition => '$_[0]')") }
+
+block($_, '1 h') for 'a', 'b';
+problems('parts');
+block('healthy', '2 s');
+like(problems('parts', 'message, detail'), qr/\b2 (blocked )?partitions/, 'a passing failure between two stuck events is not stuck');
+dismiss('parts', 'blocked_partitions');
+sql(q{SELECT queen.skip('parts', 'g', 'a', 0)});
+like(problems('parts'), qr/\(blocked_partitions\)/, 'a dismissal outlasts one of its partitions');
+block('old', '1 h');
+like(problems('parts'), qr/^blocked_partitions/, 'but does not cover another with an older event and the same error');
+
 # ---- dead letters
 
 my $bury = q{SELECT queen.fail(message_id, receipt, 'bank is away') FROM queen.dequeue('payouts')};
@@ -145,6 +227,10 @@ is(problems('payouts'), 'new_dead_letters', 'an older one that was not committed
 advance_clock(3600);
 is(problems('payouts'), 'unseen_dead_letters', '... nor later');
 is(dismiss('payouts', 'unseen_dead_letters') . dismiss('payouts', 'unseen_dead_letters', $restore) . problems('payouts'), '11unseen_dead_letters', 'letters are restored');
+
+dismiss('payouts', 'unseen_dead_letters');
+sql(q{UPDATE queen.dismissals SET code = 'unseen_dead_letters', weight = 0 WHERE code ~ '_dead_letters'});
+is(problems('payouts'), '(unseen_dead_letters)', 'a dismissal as 1.4 wrote it holds');
 
 # ---- what is no dismissal
 
@@ -176,7 +262,10 @@ advance_clock(600);
 sql(q{SELECT queen.collect(); SELECT queen.dismiss_problem('lost' || n, 'no_consumer') FROM generate_series(1, 2) n});
 is(sql(q{SELECT queue FROM queen.stat_problems(max_rows => 1, options => '{"with_dismissed": true}')}), 'lost3', 'dismissed problems come last');
 $slow->query_safe('BEGIN; REINDEX INDEX queen.cron_runs_open_idx');
-is(sql(q{SET lock_timeout = '5 s'; SELECT string_agg(code, ' ') FROM queen.list_problems() WHERE code ~ 'cron|incomplete'}), 'incomplete_statistics', 'a table that could not be read is no good news');
+is(sql(q{SET lock_timeout = '5 s'; SELECT string_agg(severity || ' ' || code, ' ') FROM queen.list_problems() WHERE code ~ 'cron|incomplete'}), 'warning incomplete_statistics', 'a table that could not be read is no good news');
+$slow->query_safe(q{ROLLBACK; CREATE TABLE source (id int PRIMARY KEY); SELECT queen.declare_capture('source', 'changes')});
+$slow->query_safe('BEGIN; LOCK source');
+is(sql(q{SELECT severity FROM queen.list_problems() WHERE code ~ 'incomplete'}), 'warning', 'nor is a captured one');
 $slow->quit;
 
 resume_clock();

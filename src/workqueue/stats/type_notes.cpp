@@ -39,9 +39,9 @@ struct TypeNote
 {
 	core::JobSample sample;
 	SubTransactionId sub;
-	int32 next; /* of the same type */
+	int32 next;	  /* of the same type */
+	uint32 cause; /* 0: it is no failure, and has no error */
 	uint16 type;
-	bool has_error;
 };
 
 struct Forgetting
@@ -76,6 +76,12 @@ set_error(TypeError *to, std::string_view error)
 	copy_text(to->headline, core::error_headlines(error).main);
 	copy_text(to->cause, {cause.data, cause.size});
 	copy_text(to->error_class, core::error_class(error));
+}
+
+uint32
+cause_in(const TypeError &error, const TypeName &name)
+{
+	return hash_of_cause(error.cause, strlen(error.cause), {name.type, (int) strlen(name.type)});
 }
 
 /* The hint is wrong while two types share it, so a few of the latest are searched, too. A type may be there twice. */
@@ -154,30 +160,26 @@ void
 count_type(NotedType *type, TimestampTz now)
 {
 	TypeStats *stats = type_table_lock(type->name, type->in_trouble, now);
-	const TypeNote *with_error = nullptr;
+	const core::JobFigures &figures = stats->figures;
 
 	for (; type->first != no_note; type->first = notes.items[type->first].next)
 	{
-		const TypeNote *note = &notes.items[type->first];
+		const TypeNote &note = notes.items[type->first];
+		const bool is_postponed = note.sample.outcome == JobOutcome::postponed;
+		const bool is_rolled_back = note.sample.outcome == JobOutcome::rolled_back;
 
-		stats->figures.add(note->sample, now);
-		with_error = note->has_error ? note : with_error;
-	}
-	/* the reason for a postponement must not hide why the type fails */
-	if (with_error != nullptr &&
-		(with_error->sample.outcome != JobOutcome::postponed || stats->figures.failures.lead == 0))
-	{
-		const uint32 cause = hash_of_cause(stats->error);
-
-		if (with_error->sample.outcome == JobOutcome::rolled_back)
+		stats->figures.add(note.sample, now);
+		/* the reason for a postponement must not hide why the type fails */
+		if ((note.cause == 0 && !is_rolled_back) || (is_postponed && figures.failures.lead > 0))
+			continue;
+		if ((is_postponed ? figures.postponements : figures.failures).since > stats->error_at &&
+			(figures.share.lead == 0 || figures.share.since > stats->error_at))
+			stats->causes = {};
+		if (is_rolled_back)
 			set_error(&stats->error, rollback_error);
 		else
 			stats->error = type->error;
-		if (hash_of_cause(stats->error) != cause)
-		{
-			stats->earlier_cause = cause;
-			stats->earlier_cause_at = stats->error_at;
-		}
+		stats->causes.add(note.cause != 0 ? note.cause : cause_in(stats->error, type->name));
 		stats->error_at = now;
 	}
 	type_table_unlock(stats);
@@ -200,10 +202,7 @@ count_notes(uint32 from, bool committed)
 		if (!committed && note->sample.outcome != JobOutcome::started)
 			continue;
 		if (!committed)
-		{
 			note->sample.outcome = JobOutcome::rolled_back;
-			note->has_error = true;
-		}
 		note->next = type->first;
 		type->first = (int32) i;
 		type->in_trouble |= note->sample.outcome >= JobOutcome::failed && note->sample.outcome <= JobOutcome::postponed;
@@ -269,8 +268,9 @@ type_note(const QueueRow *queue, const MessageRow *row, const core::JobSample &s
 	const uint16 index = find_type_of(queue, row);
 	NotedType *type = &types.items[index];
 	const bool is_postponed = sample.outcome == JobOutcome::postponed;
+	const bool is_timeout = sample.outcome == JobOutcome::timed_out;
 	const bool has_error =
-		(error != 0 || sample.outcome == JobOutcome::timed_out) && !(is_postponed && type->has_failed);
+		(error != 0 || is_timeout || sample.outcome == JobOutcome::failed) && !(is_postponed && type->has_failed);
 
 	if (has_error && error != 0)
 	{
@@ -280,10 +280,11 @@ type_note(const QueueRow *queue, const MessageRow *row, const core::JobSample &s
 		pfree(start);
 	}
 	else if (has_error)
-		set_error(&type->error, timeout_error);
+		set_error(&type->error, is_timeout ? timeout_error : "");
 	type->has_failed |= has_error && !is_postponed;
 	kept_array_reserve(&notes, 1);
-	notes.items[notes.count++] = {sample, GetCurrentSubTransactionId(), no_note, index, has_error};
+	notes.items[notes.count++] = {sample, GetCurrentSubTransactionId(), no_note,
+								  has_error ? cause_in(type->error, type->name) : 0, index};
 }
 
 void

@@ -12,6 +12,7 @@
 #include "core/job_figures.h"
 #include "core/types.h"
 #include "message/type_header.h"
+#include "workqueue/stats/cause_set.h"
 
 namespace queen
 {
@@ -47,12 +48,6 @@ struct TypeError
 	char error_class[core::max_error_class_size + 1];
 };
 
-inline uint32
-hash_of_cause(const TypeError &error)
-{
-	return hash_bytes((const unsigned char *) error.cause, (int) strlen(error.cause));
-}
-
 struct TypeStats
 {
 	TypeName name;
@@ -60,8 +55,7 @@ struct TypeStats
 	core::JobFigures figures;
 	TimestampTz error_at;
 	TypeError error;
-	uint32 earlier_cause; /* the hash of the last one that differs from error.cause */
-	TimestampTz earlier_cause_at;
+	CauseSet causes; /* of the present streak */
 };
 
 /* Called once by _PG_init. */
