@@ -101,11 +101,15 @@ is(fail_with('turns', 'T', 'rare', 'right', 'left'), 'failing_jobs T', 'a rare o
 is(dismiss_as_seen('turns', 'failing_jobs') . fail_with('turns', 'T', ''), '1failing_jobs T', 'so is a failure without a text');
 unlike(problems('turns', 'detail'), qr/left/, '... for which no older error is quoted');
 is(dismiss_as_seen('turns', 'failing_jobs') . fail_with('turns', 'T', ''), '1(failing_jobs T)', '... and which is dismissed like any other');
-is(scalar(grep { dismiss_as_seen('turns', 'failing_jobs') == 1 && fail_with('turns', 'T', "no $_") eq 'failing_jobs T' } 'aa' .. 'bn'), 40,
+is(scalar(grep { fail_with('turns', 'T', "no $_") eq 'failing_jobs T' && dismiss_as_seen('turns', 'failing_jobs') == 1 } 'aa' .. 'bn'), 40,
 	'however many errors are dismissed, the next one shows');
 sql(q{SELECT queen.enqueue('turns', '1', type => 'T') FROM generate_series(1, 2000); SELECT queen.complete(message_id, receipt) FROM queen.dequeue('turns', 1000);
 	SELECT queen.complete(message_id, receipt) FROM queen.dequeue('turns', 1000)});
-fail_with('turns', 'T', ('left') x 6);
+foreach (1 .. 5)
+{
+	advance_clock(60);
+	fail_with('turns', 'T', ('left') x 6);
+}
 is(dismiss_as_seen('turns', 'failing_jobs') . fail_with('turns', 'T', 'right'), '1failing_jobs T', 'the errors of an earlier streak are not dismissed');
 
 # ---- single jobs
@@ -144,14 +148,16 @@ is(dismiss('many', 'failing_jobs') . problems('many'), '1jobs_keep_failing, (fai
 
 # ---- hung jobs and open transactions
 
-my $hang = q{SELECT queen.enqueue('hung', '1'); SELECT queen.dequeue('hung', 1, '24 h')};
+my $hang = q{SELECT queen.enqueue('hung', '1', type => 'H'); SELECT queen.dequeue('hung', 1, '6 h')};
 
-sql($hang);
-advance_clock(3600);
-sql($hang);
-advance_clock(5.5 * 3600);
+sql(q{SELECT queen.enqueue('hung', '1', type => 'H') FROM generate_series(1, 200); SELECT queen.complete(message_id, receipt) FROM queen.dequeue('hung', 200)});
+foreach (1 .. 2)
+{
+	sql($hang);
+	advance_clock(90);
+}
 is(problems('hung') . dismiss('hung', 'long_running') . problems('hung'), 'long_running1(long_running)', 'a hung job is dismissed');
-advance_clock(3600);
+advance_clock(90);
 is(problems('hung'), 'long_running', 'but not one that was running then, and hangs now');
 
 my @sessions = map { background($node) } 1 .. 2;
