@@ -120,7 +120,7 @@ test("a phone shows that a rule's job has died, and the rule's page pauses and r
   await confirm(page, link(page, '#rules', 'Run now'));
   await until(() => t.sql("SELECT count(queen.fail(message_id, receipt, 'no')) FROM queen.dequeue('reports')") === '1');
   await page.goto('/schedules');
-  assert.match(await textOf(page, '#rules tbody tr:first-child'), /^nightly .* dead/);
+  assert.match(await textOf(page, '#rules tbody tr:first-child'), /^nightly .* ahead of time dead/);
   await page.goto('/cron?queue=reports&key=z');
   assert.match(await textOf(page, '#rule'), /^z 0 4 1 1 \* UTC/);
   await confirm(page, link(page, '#rule', 'Pause'));

@@ -91,6 +91,28 @@ is(sql("CALL queen.erase('held', key => 'k', headers => '$_->[0]'); SELECT key F
 	"$_->[1]\nk", "erasing by $_->[0] keeps the key's limits")
   foreach [ '{"queen_type": "A"}', 1 ], [ '{"queen_type": false}', 1 ], [ '{"queen_id_suffix": "000000000000"}', 0 ];
 
+# ---- by time, by flow, and by an error in any case ----
+
+sql(q{SELECT queen.enqueue('timed', to_jsonb(n)) FROM generate_series(1, 3) n;
+	SELECT queen.retry(message_id, receipt, '1 hour', 'Timeout') FROM queen.dequeue('timed'); SELECT pg_sleep(0.01)});
+my $as_of = sql(q{SELECT quote_literal(jsonb_build_object('queen_as_of', clock_timestamp()))});
+sql(q{SELECT pg_sleep(0.01); SELECT queen.retry(message_id, receipt, '1 hour', 'timeout') FROM queen.dequeue('timed');
+	SELECT queen.enqueue('timed', '4'), queen.enqueue('timed', '5', delay => '1 day')});
+is(sql(qq{SELECT string_agg(message::text, ' ' ORDER BY message) FROM queen.list_jobs('timed', $_->[0])}), $_->[1], $_->[2])
+  foreach [ "headers => $as_of", '1 2 3', 'the jobs that existed then' ],
+  [ "'retrying', headers => $as_of", 1, '... and in a state, not those that have run since' ],
+  [ "error => 'imeout', headers => $as_of", 1, '... nor by an error' ],
+  [ q{headers => '{"queen_error": "TIMEOUT"}'}, '1 2', 'an error in any case' ], [ "error => 'timeout'", 2, '... or exactly' ];
+is(sql(qq{SELECT queen.cancel_jobs('timed', headers => $as_of)}), 3, 'cancel_jobs leaves the later ones');
+
+sql(q{SELECT queen.enqueue('linked', '0'), count(*) FROM queen.enqueue_flow('[{"queue": "linked", "name": "a", "message": 1},
+	{"queue": "after", "message": 2, "needs": ["a"]}, {"queue": "after", "message": 3, "needs": ["a"], "on_failure": "run"}]')});
+is( sql(q{SELECT j.message, d.message FROM queen.list_jobs('linked', headers => '{"queen_in_flow": true}') j
+		LEFT JOIN queen.list_steps('linked', j.message_id, '{"only": "strict"}') s ON true LEFT JOIN queen.get_job('after', coalesce(s.message_id, j.message_id)) d ON true}),
+	'1|2', 'the jobs in a flow, and the dependents that cannot do without them');
+sql(q{SELECT queen.fail(message_id, receipt, 'broken') FROM queen.dequeue('linked', 2)});
+is(sql(q{SELECT message FROM queen.search_dead('linked', headers => '{"queen_in_flow": true}')}), 1, 'dead letters in a flow');
+
 # ---- the type stays ----
 
 my $worker = q{'00000000-0000-4000-8000-000000000001'};

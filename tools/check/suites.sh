@@ -53,6 +53,7 @@ define failover           more  lines   $libraries "each library through a failo
 define tap_more           more  prove   test       "standbys, dumps, and what tap tests, in more detail"
 define cli_more           more  lines   test,sanitizers,promtool "all commands of the program"
 define pages              more  lines   test,sanitizers,browser "the pages of queen ui, in Chromium"
+define confirmations      more  lines   test,browser "typing into the forms of queen ui that destroy something, in Chromium"
 define conformance_more   more  lines   $libraries,examples "a fixed sample of all workers in all scenarios"
 define tap                quick prove   test       "crashes, the hot-list, limits, leases"
 define cli                quick lines   test       "the program queen, and acting through its pages"
@@ -127,6 +128,7 @@ sanitized() {
 # shellcheck disable=SC2046 # a list
 suite_cli() { cli $(of_tiers quick test/cli/*_test.py); }
 suite_cli_more() { sanitized test/cli/*_test.py; }
+suite_confirmations() { tools/need_pages.sh && cli test/cli/confirm_test.js; }
 suite_pages() { tools/need_pages.sh && sanitized test/cli/*_test.js; }
 
 served() { tools/with_program.sh tools/with_server.sh "$@"; }

@@ -54,7 +54,8 @@ find_rules(Request &request, const OptionalText &queue, const OptionalText &key)
 {
 	const OptionalText after_queue = queue ? queue : request.text("rules_queue");
 	const auto query = [&](const Statement &queues) {
-		return Statement("SELECT queue, timer_key, cron, timezone, next_at, last_at, last_error, ")
+		return Statement(
+				   "SELECT queue, timer_key, cron, timezone, next_at, last_at, last_at > now() AS was_early, last_error, ")
 			.append(queries::brief_content(request.db()))
 			.sql(last_outcome)
 			.sql(" FROM (SELECT queue FROM ")
@@ -99,6 +100,7 @@ add_rules(Data &part, Request &request, const OptionalText &queue, const Optiona
 						  {"timezone", rule["cron"].view().starts_with("@every") ? Data() : rule["timezone"]},
 						  {"due", time_of(rule["next_at"])},
 						  {"last", time_of(rule["last_at"])},
+						  {"was_early", rule["was_early"]},
 						  {"outcome", rule["outcome"]},
 						  {"tone", tone_of(rule["outcome"].view())},
 						  {"runs_url", Url("/cron", {{"queue", name}, {"key", key}})},
