@@ -86,7 +86,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.added IS 'Messages that were pushed
 COMMENT ON COLUMN queen.pg_stat_queen_queues.added_bytes IS 'The size of these messages with their headers, uncompressed.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.delivered IS 'Messages that were taken, by all consumer groups.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.redelivered IS 'Those of them that had been delivered before.';
-COMMENT ON COLUMN queen.pg_stat_queen_queues.completed IS 'Messages that were acknowledged; those of a log queue count for each group.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.completed IS 'Messages that were acknowledged, including jobs that their framework discarded after an error; those of a log queue count for each group.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.rejected IS 'Failures that were reported by queen.nack or queen.retry.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.dead_lettered IS 'Messages that became dead letters; those of a log queue count for each group.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.expirations IS 'Messages of a work queue whose time to live ended. They were deleted, or became dead letters.';

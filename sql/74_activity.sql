@@ -31,7 +31,7 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 60 AS 'MODULE_PATH
 COMMENT ON FUNCTION queen.throughput(text, text, interval, interval, timestamptz, uuid) IS
 'Returns the traffic of a queue or group in each step of a period, oldest first. Both intervals are whole minutes, up to a day. The period ends with the current minute or at "until", rounded up. Without a queue, it sums all that the caller may see, including dropped ones unless the caller is limited to some queues.
 
-"failed" counts failures that consumers reported. A group''s "added" is its queue''s. "backlog" (ready and blocked messages) and oldest_age (seconds) are the peaks of samples taken each minute. "minutes" counts the minutes with data. Null means unknown: the server was down or not recording, or the minutes are more than a day old. It shows the same history as queen.stat_history.
+"failed" counts failures that consumers reported, and like a job type also the attempts of jobs that timed out or were rolled back. A job that its framework discards after an error has failed, and is not "completed". A group''s "added" is its queue''s. "backlog" (ready and blocked messages) and oldest_age (seconds) are the peaks of samples taken each minute. "minutes" counts the minutes with data. Null means unknown: the server was down or not recording, or the minutes are more than a day old. It shows the same history as queen.stat_history.
 
 Members of pg_monitor may name any tenant; by default their sum covers all. Errors: 42704 for an unknown queue or group, 42809 for a group of a work queue.';
 

@@ -207,11 +207,12 @@ collect_state(core::Micros)
 	return after(Min(ahead, collect_due()));
 }
 
-/* Record the minute that has ended in the history. */
+/* Record the minute that has ended in the history, or at the last the one under way. */
+template <bool is_last>
 core::Micros
 sample_throughput(core::Micros)
 {
-	const int64 again = sample_minute();
+	const int64 again = sample_minute(is_last);
 
 	return again < 0 ? core::never : after(again);
 }
@@ -251,7 +252,7 @@ constexpr Task keeper_tasks[] = {
 	/* before the state, which fails on wrong counts */
 	{"counts", TaskNeeds::tables, false, repair_request_pending, repair_counts},
 	{"state", TaskNeeds::tables, true, nullptr, collect_state},
-	{"throughput", TaskNeeds::tables, false, nullptr, sample_throughput},
+	{"throughput", TaskNeeds::tables, false, nullptr, sample_throughput<false>, false, sample_throughput<true>},
 	{"leases", TaskNeeds::tables, false, roster_take_news, worker_leases_sweep},
 	{"handlers", TaskNeeds::tables, false, handlers_have_orphans, handlers_sweep_orphans},
 	{"captures", TaskNeeds::tables, false, resend_has_news, resend_step},

@@ -364,6 +364,21 @@ handle_messages()
 	leave_loop();
 }
 
+[[noreturn]] void
+finish_and_exit()
+{
+	TaskResult result;
+
+	ProcDiePending = false;
+	for (Task task : loop.tasks)
+	{
+		task.run = task.run_at_exit;
+		if (task.run != nullptr)
+			(void) attempt(&task, &result);
+	}
+	proc_exit(1);
+}
+
 /* Sleep until a task is due or the latch is set, then handle signals and messages. */
 void
 sleep_until_due()
@@ -387,7 +402,7 @@ sleep_until_due()
 	/* there is nothing to cancel, and a requested exit needs no log message */
 	QueryCancelPending = false;
 	if (ProcDiePending)
-		proc_exit(1);
+		finish_and_exit();
 	CHECK_FOR_INTERRUPTS();
 	if (ConfigReloadPending)
 	{

@@ -32,6 +32,7 @@ struct Task
 	bool (*on_wake)(); /* called when the process is woken: should the task run early? May be null */
 	core::Micros (*run)(core::Micros now);
 	bool attends; /* it is a task of the pulse. These come first, and a keeper has them only while it stands in */
+	core::Micros (*run_at_exit)(core::Micros now); /* if the process is terminated between tasks. May be null */
 };
 
 /*

@@ -38,12 +38,14 @@ struct EventObject
 enum class Event : std::uint32_t
 {
 	added, /* pushed, enqueued */
-	bytes, /* of the added messages */
 	delivered,
-	redelivered, /* delivered, but not for the first time */
-	completed,	 /* acknowledged */
-	rejected,	 /* nacked */
+	completed, /* acknowledged without an error */
+	failed,	   /* rejected; a job also if it has timed out or was rolled back */
 	dead,
+	bytes,		 /* of the added messages */
+	redelivered, /* delivered, but not for the first time */
+	rejected,	 /* its consumer has reported a failure */
+	given_up,	 /* acknowledged with an error, after which its framework has discarded it */
 	expired,
 	discarded, /* expired, and left no dead letter */
 	cancelled,
@@ -54,7 +56,7 @@ enum class Event : std::uint32_t
 
 inline constexpr std::uint32_t event_kinds = static_cast<std::uint32_t>(Event::count);
 
-/* The first kinds are also sampled, for a history by the minute. */
+/* The history samples the first kinds, which are in the order of its columns. */
 inline constexpr std::uint32_t sampled_kinds = static_cast<std::uint32_t>(Event::dead) + 1;
 
 struct EventAmounts

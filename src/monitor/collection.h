@@ -65,8 +65,9 @@ inline constexpr int64 news_period = 15 * USECS_PER_MINUTE;
 inline constexpr int64 late_after = USECS_PER_MINUTE;
 
 /* The events that a Trend follows. */
-inline constexpr core::Event trend_events[] = {core::Event::added,	   core::Event::completed, core::Event::rejected,
-											   core::Event::delivered, core::Event::dead,	   core::Event::expired};
+inline constexpr core::Event trend_events[] = {core::Event::added,	   core::Event::completed, core::Event::failed,
+											   core::Event::delivered, core::Event::dead,	   core::Event::expired,
+											   core::Event::given_up};
 
 /* Indexes of trend_events. The first ones have rates. */
 enum TrendEvent : int
@@ -77,6 +78,7 @@ enum TrendEvent : int
 	trend_delivered,
 	trend_dead,
 	trend_expired,
+	trend_given_up,
 	trend_count,
 	trend_rates = trend_delivered,
 };

@@ -148,12 +148,12 @@ history_kept_from(TimestampTz now)
 }
 
 void
-history_open(IndexScan *scan, LOCKMODE mode, Snapshot snapshot)
+history_open(IndexScan *scan, LOCKMODE mode)
 {
 	index_scan_open(
 		scan, Table::history,
 		{history_col_queue_id + 1, history_col_series + 1, history_col_start_at + 1, history_col_minutes + 1}, mode,
-		snapshot);
+		nullptr);
 }
 
 HistoryRow

@@ -75,7 +75,7 @@ TimestampTz start_of_step(TimestampTz at, int64 minutes);
 TimestampTz history_kept_from(TimestampTz now);
 
 /* By queue_id, series and start_at. */
-void history_open(IndexScan *scan, LOCKMODE mode, Snapshot snapshot = nullptr);
+void history_open(IndexScan *scan, LOCKMODE mode);
 HistoryRow history_read(TupleTableSlot *slot);
 
 /* Insert the row, or add it to the one that has its key and length. Only the keeper writes. */

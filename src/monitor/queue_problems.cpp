@@ -166,8 +166,8 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 		add(Severity::critical, Rule::no_consumer, gauges.oldest_ready, gauges.ready);
 	else if (trend.at_limit != Refusal::none)
 		add(is_old ? Severity::warning : Severity::notice, Rule::at_limit, gauges.oldest_ready, gauges.ready);
-	else if (const TimestampTz idle_since =
-				 std::max({trend.waiting_since, trend.watched_since, trend.last[trend_completed]});
+	else if (const TimestampTz idle_since = std::max(
+				 {trend.waiting_since, trend.watched_since, trend.last[trend_completed], trend.last[trend_given_up]});
 			 trend.watched_since != 0 && has_lasted(idle_since, stalled_after))
 		add(Severity::critical, Rule::stalled, idle_since, gauges.ready);
 	else if (is_old)

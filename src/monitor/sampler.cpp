@@ -22,9 +22,6 @@ namespace queen
 namespace
 {
 
-/* In the order of HistoryAmount. */
-constexpr Event sampled_events[] = {Event::added, Event::delivered, Event::completed, Event::rejected, Event::dead};
-
 /* The events of a longer time are those of no single minute, and an older collection does not describe one. */
 constexpr int64 longest_minute = 90 * USECS_PER_SEC;
 
@@ -139,8 +136,15 @@ gather_gauges(Gathering *gathering, int64 as_of)
 void
 add_counts(HistoryRow *row, const core::EventCounts &counts)
 {
-	for (Size i = 0; i < lengthof(sampled_events); i++)
-		row->amounts[i] += counts.unsampled[(int) sampled_events[i]];
+	static_assert(core::sampled_kinds == history_dead + 1);
+	for (Size i = 0; i < core::sampled_kinds; i++)
+		row->amounts[i] += counts.unsampled[i];
+}
+
+bool
+has_unsampled(const core::EventCounts &counts)
+{
+	return std::ranges::max(counts.unsampled) != 0;
 }
 
 void
@@ -156,11 +160,8 @@ gather_object(const core::EventCounts &counts, void *arg)
 	Gathering *gathering = (Gathering *) arg;
 	const bool is_group = counts.object.scope == EventScope::group;
 	const LocalArray<Member> &members = gathering->members;
-	uint32 changes = 0;
 
-	for (Event event : sampled_events)
-		changes |= counts.unsampled[(int) event];
-	if (changes == 0 || (is_group && !gathering->scope.with_groups))
+	if (!has_unsampled(counts) || (is_group && !gathering->scope.with_groups))
 		return;
 
 	const Member *member =
@@ -274,8 +275,7 @@ void
 foresee_sample(TimestampTz minute)
 {
 	const auto note = [](const core::EventCounts &counts, void *any) {
-		for (Event event : sampled_events)
-			*(bool *) any |= counts.object.scope != EventScope::group && counts.unsampled[(int) event] != 0;
+		*(bool *) any |= counts.object.scope != EventScope::group && has_unsampled(counts);
 	};
 	bool has_events = agenda_here()->changed;
 
@@ -335,7 +335,7 @@ sample_quiet_minutes()
 }
 
 int64
-sample_minute()
+sample_minute(bool is_last)
 {
 	agenda_here()->recording = InvalidTransactionId;
 	if (setting_collect_interval == 0)
@@ -350,7 +350,7 @@ sample_minute()
 	const Watch next = {0, start_of_step(now, 1), monotonic_now()};
 	const bool is_late = last.is_late(now);
 
-	if (last.minute != next.minute || is_late || (last.since == 0 && history_is_kept()))
+	if (is_last || last.minute != next.minute || is_late || (last.since == 0 && history_is_kept()))
 		record_sample(sample_gather(last.minute != 0 ? last.minute : next.minute, {.with_groups = true}), last, next,
 					  is_late);
 	foresee_sample(next.minute);

@@ -12,8 +12,11 @@
 namespace queen
 {
 
-/* The keeper's call: record a sample if a minute has ended. Returns the microseconds until the next, or -1 for never. */
-int64 sample_minute();
+/*
+ * The keeper's call: record a sample if a minute has ended, or if this is its last call. Returns the microseconds until
+ * the next, or -1 for never.
+ */
+int64 sample_minute(bool is_last);
 
 /* The keeper's call before its first collection: close the minutes in which the database has slept. */
 void sample_quiet_minutes();

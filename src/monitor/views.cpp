@@ -43,7 +43,10 @@ struct EventCells : core::EventCounts
 	Cell
 	operator[](Event event) const
 	{
-		return null_if(since == 0, count_cell(amounts.of[(int) event]));
+		/* the views count every job that was acknowledged, so that their counters add up to those that were added */
+		const uint64 given_up = event == Event::completed ? amounts.of[(int) Event::given_up] : 0;
+
+		return null_if(since == 0, count_cell(amounts.of[(int) event] + given_up));
 	}
 };
 
@@ -215,8 +218,13 @@ queen_reset_collector(PG_FUNCTION_ARGS)
 Datum
 queen_stat_events(PG_FUNCTION_ARGS)
 {
+	LocalArray<core::EventCounts> all = {};
+
+	event_counts_each(
+		own_install_id(), [](const core::EventCounts &counts, void *to) { ((decltype(all) *) to)->append(counts); },
+		&all);
 	InitMaterializedSRF(fcinfo, 0);
-	for (const core::EventCounts &counts : event_counts_read(own_install_id()))
+	for (const core::EventCounts &counts : all)
 	{
 		const core::EventObject &object = counts.object;
 		const EventCells events = {counts};
@@ -251,7 +259,7 @@ queen_reset_state_stats(PG_FUNCTION_ARGS)
 
 	if (has_filter(fcinfo, 0, "queue"))
 		queue_get(setting_tenant(), name_argument(fcinfo, 0, "queue"), &queue);
-	type_table_forget(own_install_id(), queue.queue_id, Forget::everything);
+	type_table_forget(own_install_id(), queue.queue_id, Forget::figures);
 	if (!event_counts_reset(own_install_id(), queue.queue_id, now))
 		PG_RETURN_NULL();
 	PG_RETURN_TIMESTAMPTZ(now);

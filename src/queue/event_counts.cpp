@@ -289,6 +289,16 @@ event_note_work(Oid install_id, int64 queue_id, int16 priority, Event event, uin
 	note({MyDatabaseId, install_id, EventScope::work, queue_id, priority}, event, amount);
 }
 
+void
+event_count_failures(Oid install_id, int64 queue_id, int16 priority, uint64 amount, TimestampTz now)
+{
+	core::EventAmounts amounts = {};
+
+	amounts.of[(int) Event::failed] = amount;
+	if (head != nullptr && amount > 0)
+		count({MyDatabaseId, install_id, EventScope::work, queue_id, priority}, amounts, now);
+}
+
 int64
 events_rejected_here()
 {
@@ -324,24 +334,6 @@ event_counts_reset(Oid install_id, int64 queue_id, TimestampTz now)
 		with_table(i, LW_EXCLUSIVE,
 				   [&](auto &table) { core::event_reset(table, MyDatabaseId, install_id, queue_id, now); });
 	return true;
-}
-
-std::span<core::EventCounts>
-event_counts_read(Oid install_id)
-{
-	/* allocate outside the locks, with some room for objects that appear meanwhile */
-	const Size room = head != nullptr ? (Size) event_counts_state().used + 256 : 0;
-	auto *all = (core::EventCounts *) palloc_extended(sizeof(core::EventCounts) * room, MCXT_ALLOC_HUGE);
-	Size count = 0;
-
-	for (uint32 i = 0; count < room && i < table_count; i++)
-		with_table(i, LW_SHARED, [&](auto &table) {
-			uint32 at = 0;
-
-			while (count < room && core::event_read(table, MyDatabaseId, install_id, &at, &all[count]))
-				count++;
-		});
-	return {all, count};
 }
 
 void

@@ -28,6 +28,9 @@ void event_note_log(Oid install_id, int64 queue_id, Event event, uint64 amount);
 void event_note_group(Oid install_id, int64 queue_id, int64 group_id, Event event, uint64 amount);
 void event_note_work(Oid install_id, int64 queue_id, int16 priority, Event event, uint64 amount);
 
+/* Add to a work queue's Event::failed at once, even in an abort. Never raises. */
+void event_count_failures(Oid install_id, int64 queue_id, int16 priority, uint64 amount, TimestampTz now);
+
 /* How many rejections this process has noted, committed or not, also without preloading. */
 int64 events_rejected_here();
 
@@ -41,16 +44,13 @@ void event_note_group_renewed(Oid install_id, int64 queue_id, int64 group_id, in
 /* Zero the counts of a queue and its groups (0: all queues) at once. False without shared memory. Never raises. */
 bool event_counts_reset(Oid install_id, int64 queue_id, TimestampTz now);
 
-/* All counts of this database's tables, palloc'ed; none without shared memory. Raises for memory only. */
-std::span<core::EventCounts> event_counts_read(Oid install_id);
-
-/* Call visit for each of them, without a copy of all. It runs under a lock, and may raise for memory only. */
+/* Call visit for all counts of this database's tables. It runs under a lock, and may raise for memory only. */
 void event_counts_each(Oid install_id, void (*visit)(const core::EventCounts &counts, void *arg), void *arg);
 
 /* Returns false if the object has no counts. Never raises. */
 bool event_counts_find(const core::EventObject &object, core::EventCounts *found);
 
-/* Take the unsampled part of counts that event_counts_read returned. Never raises. */
+/* Take the unsampled part of counts that were read. Never raises. */
 void event_counts_mark_sampled(const core::EventCounts &counts);
 
 struct EventCountsState

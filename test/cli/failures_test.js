@@ -134,7 +134,7 @@ test('a queue whose jobs are all discarded after an error has nothing green', as
   t.sql(`SELECT queen.create_queue('crm', 'work'); ${COLLECT} SELECT queen.enqueue_batch('crm', '[1, 2, 3, 4, 5, 6]');
     SELECT queen.worker_report(NULL, json_agg(json_build_object('id', id, 'lease', lease, 'outcome', 'complete', 'error', 'no')))
     FROM json_to_recordset(queen.worker_take(NULL, '{crm}', slots => 6) -> 'deliveries') d (id uuid, lease uuid); ${COLLECT}`);
-  await until(() => t.sql('SELECT sum(completed) FROM queen.throughput()') === '6');
+  await until(() => t.sql('SELECT sum(completed), sum(failed) FROM queen.throughput()') === '0|6');
   const page = await t.open('/types', AT_ONCE);
 
   for (const target of ['/', '/queue?name=crm']) {

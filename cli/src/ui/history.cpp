@@ -145,12 +145,14 @@ add_periods(Data &part, Request &request, const Period &period)
 }
 
 Result
-history_of(Connection &db, const Period &period, const OptionalText &queue, const OptionalText &group)
+history_of(Connection &db, const Period &period, const OptionalText &queue, const OptionalText &group,
+		   const OptionalText &type)
 {
 	return db.run(Statement("SELECT * FROM queen.stat_history(tenant => ")
 					  .sql(queries::own_tenant)
 					  .named("queue", queue)
 					  .named("consumer_group", group)
+					  .named("type", type)
 					  .named("period", period.label)
 					  .sql(")"));
 }
@@ -178,11 +180,7 @@ add_charts(Data &part, const Result &steps, const Period &period, const std::vec
 void
 add_type_charts(Data &part, Connection &db, const Period &period, const std::string &queue, const std::string &type)
 {
-	const Result steps = db.run(Statement("SELECT * FROM queen.stat_history(")
-									.value(queue)
-									.named("type", type == queries::no_type ? "" : type)
-									.named("period", period.label)
-									.sql(")"));
+	const Result steps = history_of(db, period, queue, {}, type == queries::no_type ? "" : type);
 	const KnownSteps known(steps, period);
 
 	if (known.is_empty)

@@ -24,13 +24,14 @@ const Period &chosen_period(const Request &request);
 void add_periods(Data &part, Request &request, const Period &period);
 
 /* The steps of the period, with the columns of queen.stat_history. Without a queue, those of all. */
-Result history_of(Connection &db, const Period &period, const OptionalText &queue, const OptionalText &group = {});
+Result history_of(Connection &db, const Period &period, const OptionalText &queue, const OptionalText &group = {},
+				  const OptionalText &type = {});
 
 /*
- * Add the charts rate, backlog, age, wait and run of such steps, or none if they know nothing. What is left out has the
- * columns start_at, added and completed, for steps that are no longer.
+ * Add the charts rate, backlog, age, wait and run of such steps, or none if they know nothing. left_out has the steps of
+ * queues whose added and completed messages are not drawn.
  */
-void add_charts(Data &part, const Result &steps, const Period &period, const std::vector<Result> &left_out);
+void add_charts(Data &part, const Result &steps, const Period &period, const std::vector<Result> &left_out = {});
 
 /* Add the charts rate, wait and run of a job type. */
 void add_type_charts(Data &part, Connection &db, const Period &period, const std::string &queue,

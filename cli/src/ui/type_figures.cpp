@@ -119,29 +119,6 @@ add_type_table(Data &part, Connection &db, const queries::TypeSelection &selecti
 	return total;
 }
 
-Result
-discarded_jobs(Connection &db, const OptionalText &queue)
-{
-	const Statement queues =
-		queue ? Statement("SELECT ").value(*queue).sql("::text")
-			  : Statement(R"(SELECT DISTINCT queue FROM queen.stat_job_types(options => '{"troubled": true}'))")
-					.sql(" WHERE state = 'failing' AND tenant = ")
-					.sql(queries::own_tenant)
-					.sql(" LIMIT 20");
-
-	/* The history outlives the figures of types, which know no minute before a crash or a reset. */
-	return db.run(
-		Statement("WITH f (queue) AS (")
-			.append(queues)
-			.sql("), m AS MATERIALIZED (SELECT f.queue, minute, sum(n) AS succeeded, min(stats_reset) AS since "
-				 "FROM f, queen.stat_job_types(f.queue), "
-				 "unnest(completed_by_minute) WITH ORDINALITY u (n, minute) GROUP BY 1, 2) "
-				 "SELECT start_at, 0 AS added, least(failed, completed - succeeded) AS completed "
-				 "FROM f, queen.throughput(f.queue) WITH ORDINALITY t, m "
-				 "WHERE (m.queue, minute) = (f.queue, t.ordinality) AND completed > succeeded "
-				 "AND start_at >= date_trunc('minute', since)"));
-}
-
 void
 add_cause_card(Data &cards, Request &request, const CauseSelection &selection)
 {

@@ -26,12 +26,6 @@ std::vector<Series> type_series(Row type);
 /* For partials/type_table.html. Returns the number of all types that are selected. */
 std::int64_t add_type_table(Data &part, Connection &db, const queries::TypeSelection &selection);
 
-/*
- * For add_charts. A job that its framework discards after an error counts as failed and as completed for its queue, but
- * only as failed for its type. Returns the difference in this queue, or in those that are failing.
- */
-Result discarded_jobs(Connection &db, const OptionalText &queue);
-
 struct CauseSelection
 {
 	std::string queue;

@@ -110,7 +110,8 @@ note_events(const HeldLease *held, NackOutcome outcome, int64 completed)
 	const int64 group_id = held->group.group_id;
 
 	event_note_group(install_id, queue_id, group_id, Event::completed, (uint64) completed);
-	event_note_group(install_id, queue_id, group_id, Event::rejected, outcome != NackOutcome::gone ? 1 : 0);
+	for (const Event event : {Event::failed, Event::rejected})
+		event_note_group(install_id, queue_id, group_id, event, outcome != NackOutcome::gone ? 1 : 0);
 	event_note_group(install_id, queue_id, group_id, Event::dead, outcome == NackOutcome::dead ? 1 : 0);
 }
 

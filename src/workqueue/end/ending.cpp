@@ -342,7 +342,7 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	if (end == JobEnd::erased)
 		return conclude(queue, id, end, true, row->flow);
 	if (end == JobEnd::completed)
-		count(Event::completed);
+		count(is_discarded ? Event::given_up : Event::completed);
 	else
 		job_count_unreported(queue, row, deliveries);
 	if (end == JobEnd::expired)

@@ -1,7 +1,8 @@
 /*
  * type_notes.cpp: see type_notes.h.
  *
- * Raises, but never at the end of a transaction. Locks: those of type_table.cpp. Runs in backends and workers.
+ * Raises, but never at the end of a transaction. Locks: those of type_table.cpp and queue/event_counts.cpp. Runs
+ * in backends and workers.
  */
 #include "workqueue/stats/type_notes.h"
 
@@ -9,6 +10,7 @@
 #include "message/dead_letters.h"
 #include "message/job_type.h"
 #include "message/storage.h"
+#include "queue/event_counts.h"
 #include "server/calls/clipping.h"
 #include "server/memory/kept_array.h"
 #include "server/memory/row_context.h"
@@ -31,6 +33,7 @@ struct NotedType
 	TypeName name;
 	TypeError error; /* of the last note that has one */
 	bool has_failed; /* that note is not a postponement */
+	int16 priority;	 /* of one of its jobs */
 	int32 first;	 /* these two are set while its notes are counted */
 	bool in_trouble;
 };
@@ -161,6 +164,7 @@ count_type(NotedType *type, TimestampTz now)
 {
 	TypeStats *stats = type_table_lock(type->name, type->in_trouble, now);
 	const core::JobFigures &figures = stats->figures;
+	const uint64 failed_before = figures.failed;
 
 	for (; type->first != no_note; type->first = notes.items[type->first].next)
 	{
@@ -182,7 +186,12 @@ count_type(NotedType *type, TimestampTz now)
 		stats->causes.add(note.cause != 0 ? note.cause : cause_in(stats->error, type->name));
 		stats->error_at = now;
 	}
+
+	const uint64 failures = figures.failed - failed_before;
+
 	type_table_unlock(stats);
+	/* A queue's failures come from here alone, so they are those of its types. No figure shows them by priority. */
+	event_count_failures(type->name.key.install_id, type->name.key.queue_id, type->priority, failures, now);
 }
 
 /* Count and remove the notes from this one on, with one lock for each type. */
@@ -281,6 +290,8 @@ type_note(const QueueRow *queue, const MessageRow *row, const core::JobSample &s
 	}
 	else if (has_error)
 		set_error(&type->error, is_timeout ? timeout_error : "");
+	if (sample.outcome != JobOutcome::withdrawn)
+		type->priority = row->priority;
 	type->has_failed |= has_error && !is_postponed;
 	kept_array_reserve(&notes, 1);
 	notes.items[notes.count++] = {sample, GetCurrentSubTransactionId(), no_note,

@@ -271,7 +271,7 @@ load_types(FILE *file)
 			Slot *slot = assign(stats.name, stats.since);
 
 			slot->stats = stats;
-			/* The queues' counts of the minute under way are lost, and the history of their types must agree. */
+			/* The queues' unrecorded counts are lost, and the history of their types must agree. */
 			slot->stats.figures.unrecorded = {};
 			slot->used_at = Max(stats.figures.last_completed_at, stats.error_at);
 		}
@@ -334,6 +334,8 @@ type_table_lock(const TypeName &name, bool in_trouble, TimestampTz now)
 	}
 	LWLockAcquire(&slot->lock, LW_EXCLUSIVE);
 	slot->used_at = now;
+	if (slot->stats.since == 0)
+		slot->stats.since = now;
 	return &slot->stats;
 }
 
@@ -356,12 +358,12 @@ type_table_next(Oid install_id, int64 queue_id, uint32 *at, TypeStats *copy)
 	{
 		Slot &slot = slots()[(*at)++];
 
-		found = is_of(slot, install_id, queue_id);
-		if (found)
+		if (is_of(slot, install_id, queue_id))
 		{
 			LWLockAcquire(&slot.lock, LW_SHARED);
 			*copy = slot.stats;
 			LWLockRelease(&slot.lock);
+			found = copy->since != 0;
 		}
 	}
 	LWLockRelease(&table->lock.lock);
@@ -407,6 +409,11 @@ type_table_forget(Oid install_id, int64 queue_id, Forget what)
 		{
 			slot.stats.figures.failures = slot.stats.figures.postponements = {};
 			slot.stats.figures.share = {};
+		}
+		else if (what == Forget::figures && slot.stats.figures.unrecorded != core::JobTotals{})
+		{
+			slot.stats = {.name = slot.stats.name, .figures = {.unrecorded = slot.stats.figures.unrecorded}};
+			slot.used_at = 0;
 		}
 		else
 			release(&slot);

@@ -51,7 +51,7 @@ struct TypeError
 struct TypeStats
 {
 	TypeName name;
-	TimestampTz since;
+	TimestampTz since; /* 0: it was reset and not used since, and only holds figures for the history */
 	core::JobFigures figures;
 	TimestampTz error_at;
 	TypeError error;
@@ -80,6 +80,7 @@ enum class Forget
 {
 	errors,
 	streaks,
+	figures, /* all but those that the history has yet to record */
 	everything,
 };
 

@@ -9,7 +9,6 @@
 #include "ui/figures.h"
 #include "ui/findings.h"
 #include "ui/history.h"
-#include "ui/type_figures.h"
 
 namespace queen::cli::ui
 {
@@ -104,7 +103,7 @@ add_statistics(Data &data, Request &request, const Result &busiest)
 	});
 	is_complete &= request.part(data["throughput"], [&](Data &part) {
 		const Period &period = chosen_period(request);
-		std::vector<Result> left_out = {discarded_jobs(db, {})};
+		std::vector<Result> left_out;
 
 		for (const Row queue : internal)
 			left_out.push_back(history_of(db, period, queue["queue"].text()));

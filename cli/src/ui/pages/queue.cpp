@@ -107,7 +107,7 @@ QueuePage::add_history(Data &part, const Period &period)
 	add_periods(part, request_, period);
 	if (group)
 		part["of_group"] = {{"group", group}, {"url", request_.url.with("group", std::nullopt)}};
-	add_charts(part, history_of(db_, period, name_, group), period, {is_log_ ? Result() : discarded_jobs(db_, name_)});
+	add_charts(part, history_of(db_, period, name_, group), period);
 }
 
 void
