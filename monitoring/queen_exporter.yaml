@@ -36,7 +36,7 @@ queen_queue:
     - bytes_added_total: { usage: "COUNTER", description: "What these messages took with their headers, not compressed" }
     - deliveries_total: { usage: "COUNTER", description: "Messages popped, by whatever group, or dequeued" }
     - redeliveries_total: { usage: "COUNTER", description: "Deliveries that were not the message's first" }
-    - messages_completed_total: { usage: "COUNTER", description: "Messages acknowledged; of a log once by each group" }
+    - messages_completed_total: { usage: "COUNTER", description: "Messages acknowledged, also jobs discarded after an error; of a log once by each group" }
     - rejections_total: { usage: "COUNTER", description: "Deliveries that ended in a nack or retry" }
     - messages_dead_lettered_total: { usage: "COUNTER", description: "Messages that went to the dead letters" }
     - expirations_total: { usage: "COUNTER", description: "Messages of a work queue whose time to live ended; they were deleted, or became dead letters" }

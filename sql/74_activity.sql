@@ -55,7 +55,7 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PAT
 COMMENT ON FUNCTION queen.list_queue_stats(text, text, text, boolean, text, integer) IS
 'Returns a page of the tenant''s queues, without reading messages. "search" selects names that contain it, ignoring ASCII case, and "unattended" queues with ready messages and no consumer. order_by is "name" or, descending, "backlog" (ready and blocked), "age", "rate" (added or completed) or "dead". Only "name" includes queues not yet collected. For the next page, pass the last resume_after as "after".
 
-The counts are those of pg_stat_queen_queues, summed over priorities; "scheduled" includes a log queue''s timers. Rates are per second over about the last minute, and null on a standby or without preloading. A new or purged queue has nulls until the next collection, but "paused" and "consumers" are always current.';
+The counts are those of pg_stat_queen_queues, summed over priorities; "scheduled" includes a log queue''s timers. Rates count like queen.throughput, per second over about the last minute, and are null on a standby or without preloading. A new or purged queue has nulls until the next collection, but "paused" and "consumers" are always current.';
 
 CREATE FUNCTION queen.sum_queue_stats(OUT queues bigint, OUT paused bigint, OUT unattended bigint, OUT consumers bigint,
 	OUT ready bigint, OUT blocked bigint, OUT in_flight bigint, OUT scheduled bigint, OUT running bigint, OUT retrying bigint,

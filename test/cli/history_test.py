@@ -19,6 +19,15 @@ HOUR, DAY = 3600, 86400
 # The length of each period, and of its steps.
 PERIODS = {"1h": (HOUR, 60), "1d": (DAY, 900), "1w": (7 * DAY, HOUR), "90d": (90 * DAY, DAY)}
 TYPES = {"mail": ["Send", "Bounce"], "billing": ["Invoice"]}
+# The ways in which the only attempt of a job fails. A timeout is counted by the first dequeue after it.
+MISHAPS = {
+    "error": "SELECT queen.fail(message_id, receipt) FROM queen.dequeue('{}', 9)",
+    "timeout": "SELECT queen.dequeue('{}', 9, '1 s')",
+    "rollback": "BEGIN; SELECT queen.dequeue('{}', 9); ROLLBACK",
+    "discard": """SELECT queen.worker_report(NULL, json_agg(json_build_object(
+            'id', id, 'lease', lease, 'outcome', 'complete', 'error', 'no')))
+        FROM json_to_recordset(queen.worker_take(NULL, '{{{}}}', slots => 9) -> 'deliveries') d (id uuid, lease uuid)""",
+}
 
 
 class MovedPostgres(Postgres):
@@ -71,7 +80,9 @@ class Shop:
 
     def __init__(self, db, site, first_minute):
         self.db, self.visitor, self.random = db, site.visitor(), random.Random(SEED)
-        self.jobs = []
+        self.jobs, self.discarded = [], collections.Counter()
+        db.sql("""SELECT queen.create_queue(name, 'work', '{"max_delivery_attempts": 1}') FROM unnest(%s) name""",
+               list(TYPES))
         self.go_to(first_minute)
 
     def go_to(self, minute):
@@ -85,20 +96,36 @@ class Shop:
             """SELECT pg_reload_conf() AND bool_or(last_run > to_timestamp(%s)) FROM queen.pg_stat_queen_workers
             WHERE task = 'throughput' AND database = current_database()""", self.minute), pause=0.005)
 
+    def run(self, queue, name, completed, failed, mishap):
+        steps = [f"""SELECT queen.enqueue('{queue}', '1', headers => '{{"queen_type": "{name}"}}')
+            FROM generate_series(1, {completed + failed})"""]
+        if completed:
+            steps.append(f"SELECT queen.complete(message_id, receipt) FROM queen.dequeue('{queue}', {completed})")
+        if failed:
+            steps.append(MISHAPS[mishap].format(queue))
+        self.db.sql("; COMMIT; ".join(steps))
+        self.jobs.append((self.minute, queue, name, completed, failed))
+        self.discarded[queue] += failed if mishap == "discard" else 0
+
+    def await_timeouts(self, queues):
+        server.move_to(server.now() + 1.1)
+        equal(self.db.sql("SELECT queen.dequeue(name) FROM unnest(%s) name", list(queues)), [])
+
     def work(self):
         for queue, types in TYPES.items():
             for name in types:
-                completed, failed = self.random.randint(1, 9), self.random.choice([0, 0, 1, 2])
-                self.db.sql("""SELECT queen.enqueue(%s, '1', headers => jsonb_build_object('queen_type', %s))
-                    FROM generate_series(1, %s)""", queue, name, completed + failed)
-                self.db.sql("""SELECT queen.complete(message_id, receipt) FROM queen.dequeue(%s, %s);
-                    SELECT queen.fail(message_id, receipt) FROM queen.dequeue(%s, 9)""", queue, completed, queue)
-                self.jobs.append((self.minute, queue, name, completed, failed))
+                self.run(queue, name, self.random.randint(1, 9), self.random.choice([0, 1, 2]),
+                         self.random.choice(list(MISHAPS)))
+        self.await_timeouts(TYPES)
 
     def restart(self, mode):
+        log = Path(os.environ["QUEEN_SERVER_LOG"])
+        logged = log.stat().st_size
         server.stop(mode)
+        # A keeper that is stopped in the middle of a task records nothing more.
+        if mode == "immediate" or re.search(rb"FATAL: +terminating background worker.*keeper", log.read_bytes()[logged:]):
+            self.jobs = [job for job in self.jobs if job[0] != self.minute]
         server.start()
-        self.jobs = [job for job in self.jobs if job[0] != self.minute]
         self.await_keeper()
         assert until(lambda: self.visitor.get("/").status == 200)
 
@@ -148,14 +175,18 @@ def next_midnight():
 
 @test
 def every_minute(db):
-    """each range's chart shows the known jobs at every minute of an hour, over midnight, a crash and a restart"""
+    """each range's chart shows the known jobs at every minute of an hour, over midnight, a crash, a restart and a reset"""
     with Site(db) as site:
         shop = Shop(db, site, next_midnight() - 40 * 60)
-        crash, restart = shop.random.sample(range(5, 60), 2)
+        crash, restart, reset = shop.random.sample(range(5, 60), 3)
         for minute in range(77):
             shop.work()
-            if minute in (crash, restart):
+            if minute == reset:
+                db.sql("SELECT queen.reset_state_stats()")
+                equal(db.rows("types"), [])
+            elif minute in (crash, restart):
                 shop.restart("immediate" if minute == crash else "fast")
+            if minute in (crash, restart, reset):
                 shop.check_all()
                 shop.work()
             for period in PERIODS:
@@ -186,15 +217,40 @@ def over_days(db):
         equal(db.sql("SELECT DISTINCT minutes FROM queen.history WHERE queue_id > 0 AND series = 0 ORDER BY 1"),
               [(1,), (60,), (1440,)])
         db.sql("SELECT queen.collect()")
-        completed = sum(counts[0] for counts in shop.expected("90d", "mail", None).values())
-        equal(sum(row["completed"] for row in db.rows("types", "mail")), completed)
-        metric = r'^queen_queue_messages_completed_total\{.*queue="mail".*\} (\d+)$'
-        equal(sum(map(int, re.findall(metric, db.queen("metrics").stdout.decode(), re.M))), completed)
+        completed, failed = map(sum, zip(*shop.expected("90d", "mail", None).values()))
+        metrics = db.queen("metrics").stdout.decode()
+        equal([sum(row[column] for row in db.rows("types", "mail")) for column in ("completed", "failed")],
+              [completed, failed])
+        equal([sum(map(int, re.findall(rf'^queen_{name}_total\{{.*queue="mail".*\}} (\d+)$', metrics, re.M)))
+               for name in ("job_type_completed", "job_type_failed", "queue_messages_completed")],
+              [completed, failed, completed + shop.discarded["mail"]])
         shop.go_to(shop.minute + 60)
         shop.work()
         shop.restart("immediate")
         shop.work()
         shop.check_all()
+
+
+@test
+def mishaps(db):
+    """however all jobs of a queue fail, its rates and charts show failures and no completion, like its type"""
+    with Site(db) as site:
+        shop = Shop(db, site, next_midnight())
+        for mishap in MISHAPS:
+            db.sql("""SELECT queen.create_queue(%s, 'work', '{"max_delivery_attempts": 1}')""", mishap)
+            db.sql("SELECT queen.collect()")
+            shop.run(mishap, "Send", 0, 3, mishap)
+            shop.await_timeouts([mishap])
+            db.sql("SELECT queen.collect()")
+            equal(db.sql("SELECT queue, completed_rate, failed_rate > 0 FROM queen.list_queue_stats(%s)", mishap),
+                  [(mishap, 0, True)])
+            equal([(row["completed"], row["failed"]) for row in db.rows("types", mishap)], [(0, 3)])
+            for subject in (), (mishap,), (mishap, "Send"):
+                shop.check_command("1h", *subject)
+        shop.check_chart("1h")
+        # These counters keep their own meaning.
+        equal(db.sql("""SELECT queue, completed, rejected FROM queen.pg_stat_queen_queues
+            WHERE completed + rejected > 0 ORDER BY 1"""), [("discard", 3, 3), ("error", 0, 3)])
 
 
 @test

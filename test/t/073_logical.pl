@@ -70,6 +70,16 @@ is($here->('SELECT * FROM queen.verify()'), '', 'all is there');
 $here->(q{SELECT queen.enqueue('jobs', '4')});
 is($here->(q{SELECT string_agg(message::text, ' ' ORDER BY ordinality) FROM queen.dequeue('jobs', 10) WITH ORDINALITY}), '1 2 3 4', 'what is new comes last');
 
+# ---- a subscriber of queen's own tables leaves the history to its publisher ----
+
+$there->('CREATE PUBLICATION history FOR TABLE queen.history');
+$here->("CREATE SUBSCRIPTION history CONNECTION '$connection' PUBLICATION history WITH (copy_data = false, enabled = false)");
+$subscriber->poll_query_until('postgres', q{SELECT runs > 0 FROM queen.pg_stat_queen_workers WHERE task = 'throughput' AND database = 'postgres'}) or die 'no keeper';
+$here->(q{SELECT queen.push('late', '1')});
+$subscriber->restart;    # the keeper's last act is to record the minute
+is($here->(q{SELECT coalesce(sum(added), 0) FROM queen.throughput('late')}), 0, 'a subscriber records no history');
+$here->('DROP SUBSCRIPTION history');
+
 $publisher->stop;
 $subscriber->stop;
 done_testing;

@@ -69,6 +69,10 @@ like(error_of("DO \$\$ BEGIN LOOP PERFORM $enqueue; COMMIT; END LOOP; END \$\$")
 	'a producer is refused before the disk is full');
 is(error_of('INSERT INTO orders VALUES (1)'), '', '... so the application can still write');
 is(sql(q{SELECT severity FROM queen.list_problems() WHERE code = 'disk_full'}), 'critical', '... and it is a problem');
+my $recorded = sql('SELECT sum(added) FROM queen.history');
+# its last act is to record the minute
+sql(q{SELECT pg_terminate_backend(pid, 60000) FROM queen.pg_stat_queen_workers WHERE task = 'throughput' AND database = 'app'});
+is(sql('SELECT sum(added) FROM queen.history'), $recorded, '... and the keeper writes no history');
 drains('workers drain a backlog that has filled the disk');
 await(q{SELECT NOT EXISTS (SELECT FROM queen.list_problems() WHERE code = 'disk_full')});
 # If it was shrunk halfway through the backlog, which ended the shortage, a rest below 16 MB does not count as bloat.
