@@ -23,7 +23,8 @@ TYPES = {"mail": ["Send", "Bounce"], "billing": ["Invoice"]}
 MISHAPS = {
     "error": "SELECT queen.fail(message_id, receipt) FROM queen.dequeue('{}', 9)",
     "timeout": "SELECT queen.dequeue('{}', 9, '1 s')",
-    "rollback": "BEGIN; SELECT queen.dequeue('{}', 9); ROLLBACK",
+    # Each of the next calls only buries one of them.
+    "rollback": "BEGIN; SELECT queen.dequeue('{0}', 9); ROLLBACK" + "; SELECT queen.dequeue('{0}'); COMMIT" * 3,
     "discard": """SELECT queen.worker_report(NULL, json_agg(json_build_object(
             'id', id, 'lease', lease, 'outcome', 'complete', 'error', 'no')))
         FROM json_to_recordset(queen.worker_take(NULL, '{{{}}}', slots => 9) -> 'deliveries') d (id uuid, lease uuid)""",

@@ -47,6 +47,7 @@ struct TypeTable
 	uint32 used;
 	uint32 hand;
 	TimestampTz refused_at; /* when a search for room has last failed */
+	bool has_unlisted;		/* a reset may have left slots for the history */
 	Slot *freed;
 	uint32 held[account_count];
 };
@@ -179,11 +180,23 @@ key_of_others(const TypeName &name)
 	return type_key(name.key.install_id, name.key.queue_id, name_from_cstring(other_types));
 }
 
+/* The slots that a reset has left must not keep a type out. */
+void
+release_unlisted()
+{
+	for (Slot &slot : slots())
+		if (OidIsValid(slot.stats.name.key.database) && slot.stats.since == 0)
+			release(&slot);
+	table->has_unlisted = false;
+}
+
 Slot *
 find_or_assign(const TypeName &name, bool in_trouble, TimestampTz now)
 {
 	if (Slot *slot = *link_of(name.key))
 		return slot;
+	if (table->has_unlisted && lacks_room(name, in_trouble))
+		release_unlisted();
 	if (lacks_room(name, in_trouble))
 		evict(now - stale_after);
 	if (lacks_room(name, in_trouble))
@@ -266,7 +279,7 @@ load_types(FILE *file)
 	Size got;
 
 	while ((got = fread(&stats, 1, sizeof(stats), file)) == sizeof(stats))
-		if (is_sound(stats) && table->used < slot_count() && *link_of(stats.name.key) == nullptr)
+		if (is_sound(stats) && stats.since != 0 && table->used < slot_count() && *link_of(stats.name.key) == nullptr)
 		{
 			Slot *slot = assign(stats.name, stats.since);
 
@@ -413,7 +426,7 @@ type_table_forget(Oid install_id, int64 queue_id, Forget what)
 		else if (what == Forget::figures && slot.stats.figures.unrecorded != core::JobTotals{})
 		{
 			slot.stats = {.name = slot.stats.name, .figures = {.unrecorded = slot.stats.figures.unrecorded}};
-			slot.used_at = 0;
+			table->has_unlisted = true;
 		}
 		else
 			release(&slot);
