@@ -87,12 +87,6 @@ minute_chart(Connection &db, Row type)
 	return Data::html(chart_html(chart));
 }
 
-bool
-counts_for_an_hour(Row type)
-{
-	return type["stats_reset"].is_null() || seconds_since(type["stats_reset"].view()) > 3600;
-}
-
 Response
 type_page(Request &request)
 {
@@ -121,8 +115,8 @@ type_page(Request &request)
 	request.part(data["history"], [&](Data &part) {
 		add_periods(part, request, period);
 		add_type_charts(part, request.db(), period, queue, name);
-		/* Memory has the minute under way, too, unless a crash has emptied it. */
-		if (!found.empty() && period.step_minutes == 1 && (part["rate_chart"].empty() || counts_for_an_hour(found[0])))
+		/* Without a history, the type's own figures still have an hour. */
+		if (!found.empty() && period.step_minutes == 1 && part["rate_chart"].empty())
 			part["rate_chart"] = minute_chart(request.db(), found[0]);
 	});
 	for (const char *state : {"retrying", due_states, "scheduled", "dead"})
