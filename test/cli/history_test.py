@@ -27,7 +27,8 @@ MISHAPS = {
     "rollback": "BEGIN; SELECT queen.dequeue('{0}', 9); ROLLBACK" + "; SELECT queen.dequeue('{0}'); COMMIT" * 3,
     "discard": """SELECT queen.worker_report(NULL, json_agg(json_build_object(
             'id', id, 'lease', lease, 'outcome', 'complete', 'error', 'no')))
-        FROM json_to_recordset(queen.worker_take(NULL, '{{{}}}', slots => 9) -> 'deliveries') d (id uuid, lease uuid)""",
+        FROM json_to_recordset(queen.worker_take(NULL, '{{{}}}', slots => 9) -> 'deliveries')
+            d (id uuid, lease uuid)""",
 }
 
 
@@ -124,7 +125,8 @@ class Shop:
         logged = log.stat().st_size
         server.stop(mode)
         # A keeper that is stopped in the middle of a task records nothing more.
-        if mode == "immediate" or re.search(rb"FATAL: +terminating background worker.*keeper", log.read_bytes()[logged:]):
+        was_busy = re.search(rb"FATAL: +terminating background worker.*keeper", log.read_bytes()[logged:])
+        if mode == "immediate" or was_busy:
             self.jobs = [job for job in self.jobs if job[0] != self.minute]
         server.start()
         self.await_keeper()
@@ -176,7 +178,7 @@ def next_midnight():
 
 @test
 def every_minute(db):
-    """each range's chart shows the known jobs at every minute of an hour, over midnight, a crash, a restart and a reset"""
+    """each range's chart shows the known jobs in every minute, over midnight, a crash, a restart and a reset"""
     with Site(db) as site:
         shop = Shop(db, site, next_midnight() - 40 * 60)
         crash, restart, reset = shop.random.sample(range(5, 60), 3)
