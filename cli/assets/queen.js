@@ -49,6 +49,12 @@ const clock = (date) => `${twoDigits(date.getHours())}:${twoDigits(date.getMinut
 const localTime = (date) =>
   `${date.getFullYear()}-${twoDigits(date.getMonth() + 1)}-${twoDigits(date.getDate())} ${clock(date)}:${twoDigits(date.getSeconds())}`;
 
+/* When the clocks go back, an hour comes twice, and only an offset tells which one is meant. */
+function exactTime(date) {
+  const comesTwice = [-3600000, 3600000].some((hour) => clock(new Date(date.getTime() + hour)) === clock(date));
+  return localTime(date) + (comesTwice ? /[+-]\d{4}/.exec(date.toTimeString())[0] : "");
+}
+
 function relativeTime(date) {
   const seconds = Math.abs(date - Date.now()) / 1000;
   if (seconds < 1) return "now";
@@ -61,7 +67,7 @@ function showTimes(within) {
   for (const time of all("time[datetime]", within)) {
     const date = new Date(time.dateTime.replace(" ", "T").replace(/(:\d\d(\.\d+)?[+-]\d\d)$/, "$1:00"));
     if (isNaN(date)) continue;
-    const [exact, relative] = [localTime(date), relativeTime(date)];
+    const [exact, relative] = [exactTime(date), relativeTime(date)];
     const text = time.matches(".exact") ? exact : relative;
     if (time.textContent !== text && !getSelection().containsNode(time, true)) time.textContent = text;
     time.title = `${time.matches(".exact") ? relative : exact} (${time.dateTime})`;

@@ -39,7 +39,7 @@ struct MessageParts
 };
 
 IdSet
-ids_argument(FunctionCallInfo fcinfo, int argno)
+id_set_of(ArrayType *array)
 {
 	IdSet set = {};
 	Datum *ids;
@@ -47,7 +47,7 @@ ids_argument(FunctionCallInfo fcinfo, int argno)
 	int count;
 
 	set.create("queen filter ids");
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &ids, &nulls, &count);
+	deconstruct_array(array, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &ids, &nulls, &count);
 	for (int i = 0; i < count; i++)
 	{
 		if (nulls[i])
@@ -133,6 +133,9 @@ take_computed_headers(Filter *filter, const FilterArguments &at)
 		filter->as_of = DatumGetTimestampTz(DirectFunctionCall3(timestamptz_in,
 																CStringGetDatum(datetime_input(name_to_cstring(time))),
 																ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
+	if (const Name ids = at.has_states ? take_string(filter, "queen_ids") : Name{}; ids.data != nullptr)
+		filter->ids =
+			id_set_of(DatumGetArrayTypeP(OidInputFunctionCall(F_ARRAY_IN, name_to_cstring(ids), UUIDOID, -1)));
 	if (at.has_errors)
 	{
 		filter->is_in_flow = take_flag(filter, "queen_in_flow", true);
@@ -405,7 +408,7 @@ filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at)
 	};
 
 	if (given(at.message_ids, "message_ids"))
-		filter.ids = ids_argument(fcinfo, at.message_ids);
+		filter.ids = id_set_of(PG_GETARG_ARRAYTYPE_P(at.message_ids));
 	if (given(at.partition, "partition"))
 		filter.partition = name_to_cstring(name_argument(fcinfo, at.partition, "partition"));
 	if (given(at.key, "key"))

@@ -27,7 +27,7 @@ struct Filter
 	const char *partition;
 	const char *key;
 	Jsonb *containing;
-	Jsonb *headers; /* without the members that the next eight stand for */
+	Jsonb *headers; /* without the members that other criteria stand for */
 	Name type;
 	bool is_untyped;
 	const char *id_suffix;
@@ -69,7 +69,7 @@ struct FilterArguments
 	const char *everything_hint = nullptr;
 
 	bool has_errors = false; /* otherwise queen_cause, queen_error and queen_in_flow are headers like any other */
-	bool has_states = false; /* the same for queen_as_of */
+	bool has_states = false; /* the same for queen_as_of and queen_ids */
 };
 
 /* Check the arguments, and copy them into the current memory context. */

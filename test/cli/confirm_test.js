@@ -85,7 +85,7 @@ test('completed_retention and group_expiry spare what a group needs', async (t) 
   await cleanUp(t, () => retained(t) === '9');
   await page.goto(address('configure', { queue: 'orders', option: 'group_expiry' }));
   assert.match(await type(page, 'value', '1 day'), /0 messages/);
-  assert.match(await type(page, 'value', '1s'), /up to 9 messages.*yet to complete 9 of/);
+  assert.match(await type(page, 'value', '1s'), /up to 9 messages.*yet to complete 9 of.*idle for that long/);
 });
 
 test('dead_retention and keep_finished', async (t) => {
@@ -139,6 +139,7 @@ test('a move to the end skips what it has shown, and one Enter does not do it', 
 
   const page = await open(t, 'move-group', GROUP);
 
+  assert.match(await type(page, 'position', 'now'), /30 skipped.*this skips messages. It is refused unless you allow a gap/);
   assert.match(await type(page, 'position', ' End'), /to the end.*30 messages \(30 skipped, 0 delivered again\).*Among them.*skipped/);
   await page.keyboard.press('Enter');
   assert.equal(await page.evaluate('document.activeElement.textContent'), 'Move the group');
@@ -169,6 +170,12 @@ test('a time is read in the zone in which the pages print it', async (t) => {
   for (const typed of ['1h', '1 Hour ago', '60m ago', 'BEGINNING'])
     assert.match(await type(page, 'position', typed), /42 messages \(0 skipped, 42 delivered again\)/, typed);
   assert.match(await type(page, 'position', '2999-01-01'), /in the future/);
+  assert.equal(await page.evaluate("getComputedStyle(document.getElementById('buttons')).position"), 'static');
+  assert.match(await type(page, 'position', '05.01.2027 15:00'), /could begin with the day or the month/);
+  for (const twice of ['2026-10-25 02:30:00+0200', '2026-10-25 02:30:00+0100']) {
+    await type(page, 'position', twice);
+    assert.equal(await textOf(page, '#facts time'), twice);
+  }
   assert.match(await type(page, 'position', 'last week'), /invalid value "last week" for "Move to"/);
   assert.match(await type(page, 'position', printed), /30 messages \(0 skipped, 30 delivered again\)/);
   assert.equal(await textOf(page, '#facts time'), printed);
@@ -184,8 +191,8 @@ test('a replay from before what is retained is incomplete', async (t) => {
 
   const page = await open(t, 'move-group', GROUP);
 
-  assert.match(await type(page, 'position', '1 day'), /4 delivered again.*This replay is incomplete.*Deleted up to/);
-  assert.match(await refused(page), /yes for "Even if the replay is incomplete"/);
+  assert.match(await type(page, 'position', '1 day'), /4 delivered again.*This replay is incomplete.*unless you allow a gap.*Deleted up to/);
+  assert.match(await refused(page), /yes for "Allow a gap"/);
   await page.locator('#input-allow_gap').selectOption('yes');
   await page.locator('#sql').getByText('allow_gap').waitFor();
   await succeed(page);
@@ -259,15 +266,25 @@ test('jobs that were enqueued before the preview, and commit after it, make it a
   assert.deepEqual(await press(page), [true, 'Cancelled 3 jobs.']);
 });
 
-test('a running job may fail into the selection, as the preview says', async (t) => {
-  t.sql(retries('mail', 'Send', 2, 'timeout'));
+test('jobs that were shown are cancelled through their next attempts', async (t) => {
+  t.sql(retries('mail', 'Send', 4, 'timeout'));
+
+  const page = await open(t, 'cancel-jobs', { queue: 'mail', state: 'retrying', error: 'timeout' });
+
+  t.sql(`SELECT queen.run_job(queue, message_id) FROM queen.list_jobs('mail'); SELECT queen.dequeue('mail', visibility => '1h');
+    SELECT queen.retry(message_id, receipt, '1 hour', 'refused') FROM queen.dequeue('mail', 2)`);
+  assert.deepEqual(await press(page), [true, 'Cancelled 4 jobs.']);
+});
+
+test('of very many failing jobs, the preview says which may get away or join', async (t) => {
+  t.sql(`${retries('mail', 'Send', 1000, 'timeout').repeat(5)} ${retries('mail', 'Send', 1, 'timeout')}`);
 
   const receipt = t.sql("SELECT FROM queen.enqueue('mail', '1'); SELECT format('%L, %L', message_id, receipt) FROM queen.dequeue('mail', visibility => '1h')");
   const page = await open(t, 'cancel-jobs', { queue: 'mail', state: 'retrying' });
 
-  assert.match(await textOf(page, '#action'), /2 jobs.*Up to 1 more that are running now/);
-  t.sql(`SELECT queen.retry(${receipt}, '1 hour', 'timeout')`);
-  assert.deepEqual(await press(page), [true, 'Cancelled 3 jobs.']);
+  assert.match(await textOf(page, '#action'), /5,001 jobs.*run again before you confirm are left alone.*Up to 1 that are running now/);
+  t.sql(`SELECT queen.retry(${receipt}, '1 hour', 'timeout'); ${retries('mail', 'Send', 7, 'later')}`);
+  assert.deepEqual(await press(page), [true, 'Cancelled 5,002 jobs.']);
 });
 
 test('what cannot be counted again is not done unasked', async (t) => {
@@ -313,7 +330,8 @@ test('a purge counts what it deletes, and asks again if that has grown', async (
 
   assert.equal(await textOf(page, '#touches'), '4 jobs (1 scheduled, 3 retrying)');
   t.sql("SELECT queen.enqueue('mail', '4')");
-  assert.match(await refused(page), /more than was shown.*5 jobs/);
+  assert.match(await refused(page), /more than was shown.*5 jobs.*What arrives until you confirm goes too/);
+  t.sql("SELECT queen.enqueue('mail', '5')");
   await succeed(page);
   assert.equal(t.sql("SELECT string_agg(timer_key, ' ' ORDER BY timer_key), count(*) FROM queen.list_jobs('mail')"), 'r t|2');
 });

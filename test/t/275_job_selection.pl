@@ -103,6 +103,9 @@ is(sql(qq{SELECT string_agg(message::text, ' ' ORDER BY message) FROM queen.list
   [ "'retrying', headers => $as_of", 1, '... and in a state, not those that have run since' ],
   [ "error => 'imeout', headers => $as_of", 1, '... nor by an error' ],
   [ q{headers => '{"queen_error": "TIMEOUT"}'}, '1 2', 'an error in any case' ], [ "error => 'timeout'", 2, '... or exactly' ];
+is( sql(q{SELECT sum(count) FROM queen.count_jobs('timed',
+		headers => jsonb_build_object('queen_ids', ARRAY(SELECT message_id FROM queen.list_jobs('timed', 'retrying'))::text))}),
+	2, 'by ids');
 is(sql(qq{SELECT queen.cancel_jobs('timed', headers => $as_of)}), 3, 'cancel_jobs leaves the later ones');
 
 sql(q{SELECT queen.enqueue('linked', '0'), count(*) FROM queen.enqueue_flow('[{"queue": "linked", "name": "a", "message": 1},

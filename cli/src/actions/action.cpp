@@ -23,7 +23,7 @@ struct Definition
 	std::vector<std::string_view> parameters; /* besides common_parameters */
 };
 
-constexpr const char *common_parameters = "queue as_of stakes zone";
+constexpr const char *common_parameters = "queue as_of shown_ids stakes keeps_growing zone";
 
 const std::vector<Definition> &
 definitions()
@@ -224,6 +224,7 @@ preview_action(Connection &connection, const std::string &name, ActionParameters
 	const Definition &definition = definition_for(name, parameters);
 
 	parameters.erase("stakes");
+	parameters.erase("shown_ids");
 	if (is_confirmed)
 		parameters["as_of"] = connection.run(Statement("SELECT clock_timestamp()")).value().text();
 

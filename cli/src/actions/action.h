@@ -87,8 +87,8 @@ Outcome minding_nodes(const Connection &connection, Outcome outcome);
 /*
  * Only reads. It gives up counting after the time of patience.
  *
- * If a person is to confirm it, its parameters bind run_action to what it shows: "as_of" leaves out what comes later, and
- * "stakes" has the figures that no argument can bound.
+ * If a person is to confirm it, its parameters bind run_action to what it shows: "as_of" leaves out what comes later, or
+ * "shown_ids" names it, and "stakes" has the figures that no argument can bound.
  */
 Preview preview_action(Connection &connection, const std::string &name, ActionParameters parameters,
 					   std::chrono::milliseconds patience, bool is_confirmed);

@@ -15,7 +15,8 @@ namespace
 {
 
 constexpr size_t most_named_jobs = 5;
-constexpr const char *no_job_matches = "No job matches.";
+constexpr std::int64_t most_held_jobs = 5000;
+constexpr const char *all_moved_on = "The jobs have run or ended meanwhile.";
 constexpr const char *cancel_effect =
 	"A cancelled job is not delivered again, except to clean up if it has asked for that. "
 	"A dead one loses its dead letter. This cannot be undone.";
@@ -151,10 +152,15 @@ ask_force(Plan &plan, bool may_be_running)
 Statement
 criteria_of(const Plan &plan, const std::string &states, bool in_flows = false)
 {
-	queries::MessageSelection content = queries::content_selection(plan.connection, plan.parameters);
+	const OptionalText shown = plan.optional("shown_ids");
+	queries::MessageSelection content =
+		shown ? queries::MessageSelection{.headers = R"({"queen_ids": "{)" + *shown + "}\"}"}
+			  : queries::content_selection(plan.connection, plan.parameters);
 
-	content.cause = plan.optional("cause");
 	content.is_in_flow = in_flows;
+	if (shown)
+		return Statement().named("state", states).append(content.content_arguments());
+	content.cause = plan.optional("cause");
 	return Statement()
 		.named("state", states)
 		.named("key", plan.optional("key"))
@@ -171,29 +177,61 @@ tell_filters(Plan &plan)
 			plan.tell_filter(filter, *value);
 }
 
-/* Shows the jobs in these states that match. Returns the criteria. */
-Statement
-look_at_matching(Plan &plan, const std::string &states)
+/*
+ * Failing jobs enter and leave such a selection by the second. A few are held by their ids, through their next attempts.
+ * Of more, those that run meanwhile are left alone. Returns how many may join all the same.
+ */
+std::int64_t
+hold_failing(Plan &plan, const std::string &states)
 {
-	const Statement criteria = criteria_of(plan, states);
-	std::int64_t running = 0;
+	const auto few = plan.look(
+		Statement("SELECT count(*), string_agg(message_id::text, ',') ")
+			.append(plan.from_jobs(
+				criteria_of(plan, states).named("max_rows", most_held_jobs + 1).named("max_examined", INT32_MAX))));
+
+	if (few && few->value().integer() <= most_held_jobs)
+	{
+		if (few->value().integer() > 0)
+			plan.parameters["shown_ids"] = (*few)[0][1].text();
+		return 0;
+	}
 
 	/* no time tells when such an attempt has failed, so the bound cannot leave it out */
-	if (plan.optional("as_of") && !plan.optional("stakes") &&
-		(plan.optional("cause") || plan.optional("error") ||
-		 (states.find("retrying") != std::string::npos && states.find("running") == std::string::npos)))
-		if (const auto found =
-				plan.look(Statement("SELECT count FROM queen.count_jobs(").value(plan.queue).sql(", 'running')")))
-			running = found->value().integer();
+	const auto found =
+		plan.look(Statement("SELECT count FROM queen.count_jobs(").value(plan.queue).sql(", 'running')"));
+	const std::int64_t running = found ? found->value().integer() : 0;
+
+	plan.effect += " Jobs that run again before you confirm are left alone; pause the queue to get all.";
 	if (running > 0)
-		plan.effect += fmt::format(" Up to {} more that are running now may fail meanwhile, and then match too.",
-								   human_count(running));
+		plan.effect +=
+			fmt::format(" Up to {} that are running now may fail, and then match too.", human_count(running));
+	return running;
+}
+
+/* Shows the jobs in these states that match, and returns the criteria. */
+Statement
+look_at_matching(Plan &plan, std::string states, bool cancels)
+{
+	const bool has_retrying = states.find("retrying") != std::string::npos;
+	const bool is_of_failures =
+		plan.optional("cause") || plan.optional("error") || (has_retrying && plan.optional("state"));
+	const std::int64_t joining =
+		is_of_failures && plan.optional("as_of") && !plan.optional("stakes") ? hold_failing(plan, states) : 0;
+
+	if (cancels && has_retrying && plan.optional("shown_ids") && plan.optional("state"))
+		states += ", ready, running";
+
+	const Statement criteria = criteria_of(plan, states);
+
 	plan.needs_consent = true;
 	plan.touch_jobs(criteria, states);
-	plan.stakes["jobs"] = plan.count ? std::optional(*plan.count + running) : std::nullopt;
+	plan.stakes["jobs"] = plan.count ? std::optional(*plan.count + joining) : std::nullopt;
 	if (plan.count == 0)
-		plan.obstacle = no_job_matches;
+		plan.obstacle = "No job matches.";
 	plan.sample_jobs(criteria);
+	plan.warn_of_rules(criteria, {}, cancels);
+	if (cancels)
+		plan.warn_of_flows(plan.from_jobs(criteria_of(plan, states, true)), true);
 	return criteria;
 }
 
@@ -300,16 +338,14 @@ plan_cancel_jobs(Plan &plan)
 		fmt::format("Cancel {} jobs of queue {}", plan.facts.empty() ? "all" : "the matching", in_quotes(plan.queue));
 	plan.effect = cancel_effect;
 
-	const Statement criteria = look_at_matching(plan, states);
+	const Statement criteria = look_at_matching(plan, states, true);
 
-	plan.warn_of_rules(criteria, {}, true);
-	plan.warn_of_flows(plan.from_jobs(criteria_of(plan, states, true)), true);
 	plan.statement = plan.call("cancel_jobs").append(criteria).append(ask_force(plan, true)).sql(")");
 	plan.verb = "Cancel the jobs";
 	plan.judge = [](const Result &result) {
 		const std::int64_t count = result.value().integer();
 
-		return count == 0 ? unchanged(no_job_matches) : changed(count, "Cancelled " + counted(count, "job") + ".");
+		return count == 0 ? unchanged(all_moved_on) : changed(count, "Cancelled " + counted(count, "job") + ".");
 	};
 }
 
@@ -354,9 +390,8 @@ plan_run_jobs(Plan &plan)
 	else if (state != "retrying")
 		plan.effect += " Scheduled ones include timers.";
 
-	const Statement criteria = look_at_matching(plan, state);
+	const Statement criteria = look_at_matching(plan, state, false);
 
-	plan.warn_of_rules(criteria, {}, false);
 	plan.statement = Statement("SELECT count(*) FILTER (WHERE queen.run_job(queue, message_id")
 						 .named("delay", delay)
 						 .sql(") IN ('ready', 'scheduled')) ")
@@ -364,7 +399,7 @@ plan_run_jobs(Plan &plan)
 	plan.judge = [delay](const Result &result) {
 		const std::int64_t count = result.value().integer();
 
-		return count == 0 ? unchanged(no_job_matches)
+		return count == 0 ? unchanged(all_moved_on)
 						  : changed(count, fmt::format("{} can run {}.", counted(count, "job"), when_text(delay)));
 	};
 }

@@ -254,7 +254,10 @@ compare_options(Plan &plan, const Changes &changes)
 		plan.warn("expiry", 1,
 				  fmt::format("From now on, a new job that is not done within {} is deleted without a dead letter.",
 							  after["message_ttl"]));
-	if (!shortened.empty())
+	if (shortened == std::vector<std::string>{"group_expiry"})
+		plan.effect = "A group that is idle for that long no longer keeps messages. They will be deleted after "
+					  "completed_retention, and that cannot be undone.";
+	else if (!shortened.empty())
 		plan.effect = fmt::format("What is older than the new {} will be deleted, and that cannot be undone. "
 								  "The rest follows when it reaches that age.",
 								  fmt::join(shortened, " or "));

@@ -211,8 +211,17 @@ Plan::warn(const std::string &stake, std::optional<std::int64_t> figure, std::st
 }
 
 std::optional<std::int64_t>
-Plan::with_margin(std::optional<std::int64_t> figure) const
+Plan::with_margin(std::optional<std::int64_t> figure)
 {
+	constexpr const char *growing =
+		"The number has grown, and may go on growing. What arrives until you confirm goes too.";
+
+	if (parameters.contains("keeps_growing"))
+	{
+		if (std::ranges::count(warnings, growing) == 0)
+			warnings.emplace_back(growing);
+		return std::nullopt;
+	}
 	/* the parameter is there only for the second look, which must give the true figure */
 	return figure && !parameters.contains("stakes") ? *figure + *figure / 10 : figure;
 }

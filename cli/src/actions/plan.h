@@ -54,8 +54,8 @@ struct Plan : Preview
 	/* Adds a warning about so many things, or an unknown number, and makes that figure a stake. */
 	void warn(const std::string &stake, std::optional<std::int64_t> figure, std::string sentence);
 
-	/* For a stake that grows by the second on a busy queue: a person accepts a tenth more than is shown. */
-	std::optional<std::int64_t> with_margin(std::optional<std::int64_t> figure) const;
+	/* For a stake that grows by the second on a busy queue: a person accepts a tenth more than is shown, or with "keeps_growing" any. */
+	std::optional<std::int64_t> with_margin(std::optional<std::int64_t> figure);
 
 	/* Call these after touch. touched is "FROM …" with a message_id; criteria are those of touch_jobs; ids may be empty. */
 	void warn_of_flows(const Statement &touched, bool cancels);

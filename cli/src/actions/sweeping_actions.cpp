@@ -52,6 +52,12 @@ moves_of(const Plan &plan, const Seek &seek)
 	return moves.sql(" OFFSET 0) moves");
 }
 
+std::string
+gap_note(const Plan &plan)
+{
+	return plan.flag("allow_gap") ? "" : " It is refused unless you allow a gap.";
+}
+
 void
 look_at_moves(Plan &plan, const Seek &seek)
 {
@@ -68,6 +74,8 @@ look_at_moves(Plan &plan, const Seek &seek)
 
 		plan.touch(skipped + repeated, "message");
 		plan.touches += fmt::format(" ({} skipped, {} delivered again)", human_count(skipped), human_count(repeated));
+		if (skipped > 0 && seek.time && !seek.is_to_end && !plan.stakes.contains("future"))
+			plan.warn("skips", 1, "The group has not got that far, so this skips messages." + gap_note(plan));
 		if (sums->value().integer() == 0 && seek.partition)
 			plan.obstacle =
 				fmt::format("Queue {} has no partition {}.", in_quotes(plan.queue), in_quotes(*seek.partition));
@@ -107,7 +115,7 @@ look_at_retention(Plan &plan, const Seek &seek)
 			.sql(")");
 	if (const auto found = plan.glance(query); found && !found->empty())
 	{
-		plan.warn("gap", 1, "This replay is incomplete: retention has deleted some of its messages.");
+		plan.warn("gap", 1, "This replay is incomplete: retention has deleted some of its messages." + gap_note(plan));
 		plan.facts.push_back({"Deleted up to", found->value().text(), true});
 	}
 }
@@ -180,7 +188,7 @@ plan_removal(Plan &plan, Sql function, const char *verb, const char *done)
 Statement
 ask_allow_gap(Plan &plan)
 {
-	return plan.ask_flag("allow_gap", "Even if the replay is incomplete",
+	return plan.ask_flag("allow_gap", "Allow a gap",
 						 "Retention may have deleted some messages from there on, or earlier ones may be skipped.");
 }
 

@@ -47,9 +47,15 @@ read_time(Connection &db, std::string_view typed, const OptionalText &now, const
 {
 	refuse_capital_m(typed.substr(0, lower_case(typed).find("ago")));
 
+	const std::string_view text = without_blanks(typed);
+	const std::string_view date = text.substr(0, text.find_first_not_of("0123456789./-"));
+
+	if (date.find_first_of("./-") <= 2 && date.find_first_of("./-") != date.find_last_of("./-"))
+		throw UsageError("\"" + std::string(date) + "\" could begin with the day or the month",
+						 "Write the year first, as in 2027-01-31.");
+
 	const size_t space = zone.value_or("").find(' ');
-	Statement query =
-		Statement("SELECT ").append(time_expression(lower_case(without_blanks(typed)), now.value_or("now")));
+	Statement query = Statement("SELECT ").append(time_expression(lower_case(text), now.value_or("now")));
 
 	if (zone)
 		query.sql(" FROM set_config('TimeZone', ").value(zone->substr(0, space)).sql(", true)");

@@ -251,6 +251,10 @@ act(Request &request)
 		request.session->set_flash({outcome.sentence, !outcome.succeeded});
 		return Response::redirect(way_back(request.url));
 	}
+	catch (const MoreAtStake &error)
+	{
+		return confirmation_after(request, merged(typed, {{"keeps_growing", "yes"}}), error);
+	}
 	catch (const Error &error)
 	{
 		if (error.status == ExitStatus::no_connection || error.status == ExitStatus::interrupted)
