@@ -212,19 +212,18 @@ hold_failing(Plan &plan, const std::string &states)
 Statement
 look_at_matching(Plan &plan, std::string states, bool cancels)
 {
-	const bool has_retrying = states.find("retrying") != std::string::npos;
-	const bool is_of_failures =
-		plan.optional("cause") || plan.optional("error") || (has_retrying && plan.optional("state"));
+	const bool is_of_failures = plan.optional("cause") || plan.optional("error") ||
+								plan.optional("state").value_or("").find("retrying") != std::string::npos;
 	const std::int64_t joining =
 		is_of_failures && plan.optional("as_of") && !plan.optional("stakes") ? hold_failing(plan, states) : 0;
 
-	if (cancels && has_retrying && plan.optional("shown_ids") && plan.optional("state"))
-		states += ", ready, running";
+	if (cancels && plan.optional("shown_ids") && states != "dead")
+		states += ", ready, running, retrying";
 
 	const Statement criteria = criteria_of(plan, states);
 
 	plan.needs_consent = true;
-	plan.touch_jobs(criteria, states);
+	plan.touch_jobs(criteria);
 	plan.stakes["jobs"] = plan.count ? std::optional(*plan.count + joining) : std::nullopt;
 	if (plan.count == 0)
 		plan.obstacle = "No job matches.";

@@ -176,16 +176,14 @@ Plan::glance(const Statement &query) const
 }
 
 void
-Plan::touch_jobs(const Statement &criteria, const std::string &states, const Statement &spared)
+Plan::touch_jobs(const Statement &criteria, const Statement &spared)
 {
 	const auto found = glance(Statement("SELECT * FROM (SELECT state, count - CASE state WHEN 'scheduled' THEN ")
 								  .append(spared)
 								  .sql(" ELSE 0 END AS count FROM queen.count_jobs(")
 								  .value(queue)
 								  .append(criteria)
-								  .sql(")) c WHERE count > 0 AND state = ANY (string_to_array(")
-								  .value(states)
-								  .sql(", ', '))"));
+								  .sql(")) c WHERE count > 0"));
 	std::int64_t total = 0;
 	std::string parts;
 

@@ -47,8 +47,8 @@ struct Plan : Preview
 	 */
 	void take_sample(const std::function<Statement(std::int64_t)> &rows);
 
-	/* These two take criteria of queen.count_jobs, each after a comma. Only jobs in these states count, less so many scheduled ones. */
-	void touch_jobs(const Statement &criteria, const std::string &states, const Statement &spared = Statement("0"));
+	/* These two take criteria of queen.count_jobs, each after a comma. So many scheduled jobs do not count. */
+	void touch_jobs(const Statement &criteria, const Statement &spared = Statement("0"));
 	void sample_jobs(const Statement &criteria);
 
 	/* Adds a warning about so many things, or an unknown number, and makes that figure a stake. */

@@ -156,7 +156,7 @@ look_at_all_jobs(Plan &plan, const std::string &states, bool spares_timers)
 	const Statement timers =
 		Statement("(SELECT count(timer_key) ").append(plan.from_jobs(Statement(", 'scheduled'"))).sql(")");
 
-	plan.touch_jobs(criteria, states, spares_timers ? timers : Statement("0"));
+	plan.touch_jobs(criteria, spares_timers ? timers : Statement("0"));
 	plan.stakes["jobs"] = plan.with_margin(plan.count);
 	plan.take_sample([&](std::int64_t max_rows) {
 		return Statement("SELECT *, last_error AS error ")
