@@ -144,7 +144,7 @@ try_to_read(std::initializer_list<Table> tables)
 bool
 try_to_read_jobs()
 {
-	return try_to_read({Table::queues, Table::dead_letters, Table::messages, Table::job_steps});
+	return try_to_read({Table::queues, Table::dead_letters, Table::messages, Table::job_steps, Table::job_links});
 }
 
 void

@@ -101,7 +101,7 @@ sql(q{SELECT work('shop', 'Invoice', 20, E'no \x1b[2Jtax rate\n\tat Invoice.rb:1
 is(problems(), '', 'nor are failures that have just begun');
 advance_clock(15);
 is( problems('severity, message, detail, round(extract(epoch FROM now() - since))'),
-	'warning|Queue "shop" has failing jobs of type "Invoice"|In 15 seconds, 20 attempts failed, and none succeeded. Their errors differ. The last error is: no \u001b[2Jtax rate|15',
+	'warning|Queue "shop" has failing jobs of type "Invoice"|In 15 seconds, 20 attempts failed, and none succeeded. The last error is: no \u001b[2Jtax rate|15',
 	'one failing type of five is a problem, with its error and its start');
 is(sql(q{SELECT type FROM queen.stat_job_types(options => '{"troubled": true}')}), 'Invoice', 'the healthy types can be left out');
 sql(q{SELECT work('shop', 'B', 30, 'down'), add('shop', 'B', 1); SELECT queen.worker_report(NULL, json_build_array(json_build_object(

@@ -272,9 +272,24 @@ is(sql(q{SET lock_timeout = '5 s'; SELECT string_agg(severity || ' ' || code, ' 
 $slow->query_safe(q{ROLLBACK; CREATE TABLE source (id int PRIMARY KEY); SELECT queen.declare_capture('source', 'changes')});
 $slow->query_safe('BEGIN; LOCK source');
 is(sql(q{SELECT severity FROM queen.list_problems() WHERE code ~ 'incomplete'}), 'warning', 'nor is a captured one');
+
+resume_clock();    # for lock_timeout
+foreach my $table ('cron_runs', 'dismissals', 'job_links')
+{
+	$slow->query_safe("ROLLBACK; BEGIN; LOCK queen.$table");
+	is(sql(q{SET lock_timeout = '2 s'; SELECT severity FROM queen.list_problems() WHERE code ~ 'incomplete'}), 'warning', "the list does not wait for $table");
+}
+
+# ---- bounds
+
+$slow->query_safe('ROLLBACK');
+sql(q{INSERT INTO queen.job_links SELECT queue_id, gen_random_uuid(), 'needs', gen_random_uuid(), queue_id, now(), true
+	FROM queen.queues, generate_series(1, 100001) WHERE name = 'reports'});
+like(sql(q{SELECT detail FROM queen.list_problems() WHERE code ~ 'incomplete'}), qr/^Too many jobs have needed/, 'the search for jobs that are held up has an end');
+sql(q{TRUNCATE queen.job_links; SELECT queen.declare_cron('reports', n::text, '@every 1h', '1'), queen.pause_cron('reports', n::text) FROM generate_series(1, 20001) n});
+like(sql(q{SELECT detail FROM queen.list_problems() WHERE code ~ 'incomplete'}), qr/^Too many cron rules/, 'and so has that among cron rules');
 $slow->quit;
 
-resume_clock();
 check_log($node);
 $node->stop;
 done_testing();

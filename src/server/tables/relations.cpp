@@ -323,17 +323,12 @@ added_columns()
 
 	require_oids();
 	initStringInfo(&found);
+	/* the catalog's cache needs no lock on the table, so a status does not wait for one */
 	for (int table = 0; table < table_count; table++)
-	{
-		Relation rel = open_table((Table) table, AccessShareLock);
-		TupleDesc desc = RelationGetDescr(rel);
-
-		for (int i = relations[table].columns; i < desc->natts; i++)
-			if (!TupleDescAttr(desc, i)->attisdropped)
-				appendStringInfo(&found, "%s%s.%s", found.len > 0 ? ", " : "", RelationGetRelationName(rel),
-								 NameStr(TupleDescAttr(desc, i)->attname));
-		table_close(rel, AccessShareLock);
-	}
+		for (auto column = (AttrNumber) (relations[table].columns + 1);
+			 const char *name = get_attname(oids[table], column, true); column++)
+			if (SearchSysCacheExistsAttName(oids[table], name))
+				appendStringInfo(&found, "%s%s.%s", found.len > 0 ? ", " : "", relations[table].name, name);
 	return found.len > 0 ? found.data : nullptr;
 }
 

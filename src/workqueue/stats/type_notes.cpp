@@ -177,7 +177,7 @@ count_type(NotedType *type, TimestampTz now)
 		if ((note.cause == 0 && !is_rolled_back) || (is_postponed && figures.failures.lead > 0))
 			continue;
 		if ((is_postponed ? figures.postponements : figures.failures).since > stats->error_at &&
-			(figures.share.lead == 0 || figures.share.since > stats->error_at))
+			(!figures.fails_often(now) || figures.share.since > stats->error_at))
 			stats->causes = {};
 		if (is_rolled_back)
 			set_error(&stats->error, rollback_error);
