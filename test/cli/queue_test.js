@@ -48,7 +48,7 @@ test('charts have a period, gaps for what is unknown, a table and a tooltip', as
     `${time.toLocaleTimeString('en-GB', { timeZone: 'Asia/Kolkata', timeStyle: 'short' })} Waiting 12`);
 
   await link(page, '#charts', '1 day').click();
-  await page.waitForURL('**/*period=1d');
+  await page.waitForURL('**/*period=1d#charts');
   const times = await page.locator(`${backlog} td [data-time]`).evaluateAll((all) => all.map((label) => label.dataset.time));
   assert.equal(times[0] - times[1], 900);
   assert.equal((await page.goto('/queue?name=mail&period=week')).status(), 400);

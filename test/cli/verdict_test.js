@@ -82,7 +82,7 @@ test('what is critical comes before any number of failing types', async (t) => {
 test('there is no verdict on what queen has not seen', async (t) => {
   t.sql(`SELECT queen.create_queue('mail', 'work'), queen.create_queue('other', 'work');
     CREATE ROLE of_mail LOGIN; SELECT queen.grant_reader('of_mail', 'mail');
-    CREATE ROLE no_charts LOGIN; SELECT queen.grant_reader('no_charts'); REVOKE EXECUTE ON FUNCTION queen.stat_job_types FROM no_charts; ${COLLECT}`);
+    CREATE ROLE no_charts LOGIN; SELECT queen.grant_reader('no_charts'); REVOKE EXECUTE ON FUNCTION queen.stat_history FROM no_charts; ${COLLECT}`);
   const verdictFor = async (PGUSER) => textOf(await t.open('/', { environment: { PGUSER } }), '#attention');
 
   assert.match(await verdictFor('postgres'), /All is well/);
