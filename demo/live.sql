@@ -78,7 +78,7 @@ RETURN CASE
 	WHEN message ->> 'to' LIKE '%@' THEN 'invalid address "' || (message ->> 'to') || '"'
 	WHEN queue = 'mail' AND (random() < 0.02 OR (message ->> 'order')::bigint % 97 = 0) THEN 'SMTP timeout after ' || 5000 + floor(random() * 90) || ' ms'
 	WHEN queue = 'webhooks' AND (message ->> 'order')::bigint % 12 = 0 AND (message ->> 'order')::bigint > 16000 THEN 'HTTP 401 Unauthorized: the API key has expired'
-	WHEN queue = 'webhooks' AND random() < 0.15 THEN shop.one_of('HTTP 503 Service Unavailable', 'connection reset by peer')
+	WHEN queue = 'webhooks' AND random() < 0.04 THEN shop.one_of('HTTP 503 Service Unavailable', 'connection reset by peer')
 	WHEN queue = 'thumbnails' AND message ->> 'image' LIKE '00%' THEN 'not a JPEG file: starts with 0x89 0x50'
 END;
 

@@ -370,6 +370,8 @@ finish_and_exit()
 	TaskResult result;
 
 	ProcDiePending = false;
+	/* No second signal would end a wait, and a prepared transaction keeps its locks through a shutdown. */
+	SetConfigOption("lock_timeout", "1s", PGC_SUSET, PGC_S_OVERRIDE);
 	for (Task task : loop.tasks)
 	{
 		task.run = task.run_at_exit;

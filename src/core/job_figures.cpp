@@ -343,8 +343,9 @@ JobFigures::trouble(std::int64_t patience, std::int64_t now) const noexcept
 {
 	if (health(patience, now) != JobHealth::failing)
 		return postponements;
-	/* near one half, streaks come and go within one stretch of frequent failures */
-	if (mostly_fails(*this, patience, now) && (!fails_often(now) || failures.since <= share.since))
+	/* near one half, streaks come and go within one stretch of frequent failures; an outage has its own start */
+	if (mostly_fails(*this, patience, now) &&
+		(!fails_often(now) || failures.since <= share.since || failures.bad / 10 > failures.completed))
 		return failures;
 
 	Streak frequent = {};

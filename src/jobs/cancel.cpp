@@ -238,18 +238,16 @@ queen_cancel_job(PG_FUNCTION_ARGS)
 Datum
 queen_cancel_jobs(PG_FUNCTION_ARGS)
 {
-	constexpr JobStates unfinished = state_bit(JobState::completed) - 1;
-
 	guard_write("queen.cancel_jobs()");
 
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	JobChoice choice = job_choice_arguments(
 		fcinfo, "To cancel all jobs, pass state => 'scheduled, ready, running, retrying, waiting, dead'.");
 
-	if (!PG_ARGISNULL(1) && (choice.states & ~unfinished) != 0)
+	if (!PG_ARGISNULL(1) && (choice.states & ~unfinished_states) != 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cannot cancel jobs that have finished"),
 						errhint("Valid states are scheduled, ready, running, retrying, waiting, and dead.")));
-	choice.states &= unfinished;
+	choice.states &= unfinished_states;
 
 	const int64 count = cancel_chosen(queue, &choice, force_argument(fcinfo, arg_after_job_choice));
 

@@ -87,6 +87,7 @@ job_choice_arguments(FunctionCallInfo fcinfo, const char *everything_hint)
 
 	if (given(arg_state, "state"))
 		choice.states = job_states_argument(fcinfo, arg_state);
+	choice.is_by_state = (choice.states & unfinished_states) != unfinished_states;
 	if (given(arg_priority, "priority"))
 		choice.priority = priority_argument(fcinfo, arg_priority);
 	if (given(arg_error, "error"))

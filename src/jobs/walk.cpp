@@ -425,12 +425,10 @@ meets_cause(const Filter *filter, const Job *job)
 bool
 was_chosen_at(const JobChoice *choice, const Job *job, TimestampTz time)
 {
-	constexpr JobStates unfinished = state_bit(JobState::completed) - 1;
 	const Filter *filter = &choice->filter;
 	const auto is_later = [time](TimestampTz at) { return at != DT_NOEND && at > time; };
 
-	if ((choice->states & unfinished) == unfinished && choice->error == nullptr && filter->error == nullptr &&
-		!filter->needs_cause)
+	if (!choice->is_by_state && choice->error == nullptr && filter->error == nullptr && !filter->needs_cause)
 		return Min(message_id_minted_at(job->id), job->enqueued_at) <= time;
 	return !is_later(job->enqueued_at) && !is_later(job->started_at) && !is_later(job->finished_at) &&
 		   !(job->state == JobState::ready && is_later(job->run_at));

@@ -23,6 +23,7 @@ state_bit(JobState state)
 }
 
 inline constexpr JobStates all_job_states = ((JobStates) 1 << job_state_count) - 1;
+inline constexpr JobStates unfinished_states = state_bit(JobState::completed) - 1;
 
 /* The states of messages that await their cleanup. */
 inline constexpr JobStates pending_ends = state_bit(JobState::dead) | state_bit(JobState::cancelled) |
@@ -35,6 +36,7 @@ struct JobChoice
 	int16 priority; /* 0: any */
 	Filter filter;
 	const text *error; /* a part of the last error; null: any */
+	bool is_by_state;  /* states leaves out unfinished jobs, though a caller may walk more */
 	bool oldest_first; /* among those that have ended */
 	bool may_skip; /* start at the marks if many dead entries lie below them, and miss jobs that others have locked */
 };

@@ -106,6 +106,8 @@ is(sql(qq{SELECT string_agg(message::text, ' ' ORDER BY message) FROM queen.list
 is( sql(q{SELECT sum(count) FROM queen.count_jobs('timed',
 		headers => jsonb_build_object('queen_ids', ARRAY(SELECT message_id FROM queen.list_jobs('timed', 'retrying'))::text))}),
 	2, 'by ids');
+is(sql(qq{SELECT sum(count) FROM queen.count_jobs('timed', 'scheduled, running, retrying, waiting, dead', headers => $as_of)}),
+	1, 'a count that walks more states than it names is bound alike');
 is(sql(qq{SELECT queen.cancel_jobs('timed', headers => $as_of)}), 3, 'cancel_jobs leaves the later ones');
 
 sql(q{SELECT queen.enqueue('linked', '0'), count(*) FROM queen.enqueue_flow('[{"queue": "linked", "name": "a", "message": 1},

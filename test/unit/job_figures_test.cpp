@@ -270,6 +270,21 @@ TEST_F(JobType, FailsOftenOnceAndSteadilyAtAShareOfFailures)
 		}
 }
 
+TEST_F(JobType, AnOutageAmidFrequentFailuresHasItsOwnStart)
+{
+	for (int i = 0; i < 200; i++)
+	{
+		happen(1, failed, second);
+		happen(3, completed, second);
+	}
+
+	const std::int64_t began = now;
+
+	EXPECT_LT(figures.trouble(patience, now).since, began - 10 * minute);
+	happen(600, failed, second);
+	EXPECT_GE(figures.trouble(patience, now).since, began - 10 * second);
+}
+
 TEST_F(JobType, DoesNotFailOftenForAShortOutageOrOneBadJob)
 {
 	happen(50, failed, second / 5);

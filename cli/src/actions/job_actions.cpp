@@ -178,11 +178,11 @@ tell_filters(Plan &plan)
 }
 
 /*
- * Failing jobs enter and leave such a selection by the second. A few are held by their ids, through their next attempts.
+ * Jobs enter and leave a selection by state or error by the second. A few are held by their ids, through their next attempts.
  * Of more, those that run meanwhile are left alone. Returns how many may join all the same.
  */
 std::int64_t
-hold_failing(Plan &plan, const std::string &states)
+hold_changing(Plan &plan, const std::string &states)
 {
 	const auto few = plan.look(
 		Statement("SELECT count(*), string_agg(message_id::text, ',') ")
@@ -203,8 +203,7 @@ hold_failing(Plan &plan, const std::string &states)
 
 	plan.effect += " Jobs that run again before you confirm are left alone; pause the queue to get all.";
 	if (running > 0)
-		plan.effect +=
-			fmt::format(" Up to {} that are running now may fail, and then match too.", human_count(running));
+		plan.effect += fmt::format(" Up to {} that are running now may then match too.", human_count(running));
 	return running;
 }
 
@@ -212,10 +211,9 @@ hold_failing(Plan &plan, const std::string &states)
 Statement
 look_at_matching(Plan &plan, std::string states, bool cancels)
 {
-	const bool is_of_failures = plan.optional("cause") || plan.optional("error") ||
-								plan.optional("state").value_or("").find("retrying") != std::string::npos;
+	const bool is_changing = plan.optional("state") || plan.optional("cause") || plan.optional("error");
 	const std::int64_t joining =
-		is_of_failures && plan.optional("as_of") && !plan.optional("stakes") ? hold_failing(plan, states) : 0;
+		is_changing && plan.optional("as_of") && !plan.optional("stakes") ? hold_changing(plan, states) : 0;
 
 	if (cancels && plan.optional("shown_ids") && states != "dead")
 		states += ", ready, running, retrying";

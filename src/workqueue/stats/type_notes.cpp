@@ -165,6 +165,7 @@ count_type(NotedType *type, TimestampTz now)
 	TypeStats *stats = type_table_lock(type->name, type->in_trouble, now);
 	const core::JobFigures &figures = stats->figures;
 	const uint64 failed_before = figures.failed;
+	const TypeNote *last = nullptr; /* whose error is in stats */
 
 	for (; type->first != no_note; type->first = notes.items[type->first].next)
 	{
@@ -179,12 +180,16 @@ count_type(NotedType *type, TimestampTz now)
 		if ((is_postponed ? figures.postponements : figures.failures).since > stats->error_at &&
 			(!figures.fails_often(now) || figures.share.since > stats->error_at))
 			stats->causes = {};
+		/* the jobs of a batch mostly end alike, and this runs under the type's lock */
+		if (last != nullptr && last->sample.outcome == note.sample.outcome && last->cause == note.cause)
+			continue;
 		if (is_rolled_back)
 			set_error(&stats->error, rollback_error);
 		else
 			stats->error = type->error;
 		stats->causes.add(note.cause != 0 ? note.cause : cause_in(stats->error, type->name));
 		stats->error_at = now;
+		last = &note;
 	}
 
 	const uint64 failures = figures.failed - failed_before;

@@ -417,7 +417,10 @@ type_table_forget(Oid install_id, int64 queue_id, Forget what)
 		if (!is_of(slot, install_id, queue_id))
 			continue;
 		if (what == Forget::errors)
+		{
 			slot.stats.error = {};
+			slot.stats.causes = {};
+		}
 		else if (what == Forget::streaks)
 		{
 			slot.stats.figures.failures = slot.stats.figures.postponements = {};
