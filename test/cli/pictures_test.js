@@ -54,7 +54,7 @@ test("the pages show an hour of the demo's shop, and what is wrong with it", asy
 
   await playAnHour(t);
 
-  const overview = await picture('overview', '/', 'light', 624);
+  const overview = await picture('overview', '/', 'light', 690);
   const minutes = await rowsOf(overview, '.chart:has-text("Messages per minute")');
 
   assert.match(await textOf(overview, '#attention'), /Queue "invoices" has no consumer/);
