@@ -120,7 +120,7 @@ constexpr Sql readiness_rules[] = {
 	/* test/cli/check_test.py compares this with what the library takes */
 	R"sql(CASE WHEN is_strict THEN 'warning' ELSE 'notice' END, 'memory',
 		format('queen will reserve about %s MB of shared memory',
-			ceil(63 + 367 * (least(greatest(buffers_mb, 128), 1024) - 128) / 896.0 + 0.03 * (current_setting('max_connections')::int - 100))),
+			ceil(62.5 + 342 * (least(greatest(buffers_mb, 128), 1024) - 128) / 896.0 + 0.03 * (current_setting('max_connections')::int - 100))),
 		format('That follows from shared_buffers (%s). The server has %s now.', current_setting('shared_buffers'), current_setting('shared_memory_size')),
 		CASE WHEN is_strict THEN 'huge_pages is on: raise vm.nr_hugepages first, or the server may not start.' END
 	FROM server, (SELECT current_setting('huge_pages') = 'on') h (is_strict) WHERE NOT is_preloaded)sql",
