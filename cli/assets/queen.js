@@ -235,7 +235,7 @@ async function fetchRegions() {
     return "queen ui does not answer.";
   }
   if (response.status === 401 || response.redirected) return "Your session has ended: reload to log in.";
-  /* A reverse proxy answers with a page of its own. */
+  /* A reverse proxy's error page lacks this element. */
   if (!one("#away", page)) return "queen ui does not answer.";
   if (response.status === 503) return "The database does not answer.";
   /* The page of a message that is gone has status 404, and says so in its region. */
