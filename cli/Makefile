@@ -14,7 +14,7 @@ PKG_CONFIG ?= pkg-config
 CLI_CXXFLAGS ?= -O2
 CXXFLAGS ?= $(CLI_CXXFLAGS)
 
-packages = libpq 'libcurl >= 7.84' libcrypto libarchive zlib liblzma libzstd expat 'simdjson >= 3' 'cpp-httplib >= 0.11' 'fmt >= 9'
+packages = libpq 'libcurl >= 7.76' libcrypto libarchive zlib liblzma libzstd expat libmicrohttpd 'simdjson >= 3' 'cpp-httplib >= 0.11' 'fmt >= 9'
 version := $(shell sed -n "s/^default_version = '\(.*\)'$$/\1/p" ../queen.control)
 
 library_flags := $(patsubst -I%,-isystem%,$(shell $(PKG_CONFIG) --silence-errors --cflags $(packages)))
@@ -32,7 +32,7 @@ all: $(BUILD)/queen $(BUILD)/queen.1 $(shells:%=$(BUILD)/completion.%)
 
 probe:
 	@$(PKG_CONFIG) --print-errors --exists $(packages)
-	@printf '#include <%s>\n' bzlib.h csv.h kainjow/mustache.hpp sys/prctl.h uchardet/uchardet.h xxhash.h | $(compile) -M -x c++ - >/dev/null
+	@printf '#include <%s>\n' bzlib.h csv.h kainjow/mustache.hpp rapidjson/reader.h sys/prctl.h uchardet/uchardet.h xxhash.h | $(compile) -M -x c++ - >/dev/null
 
 -include assets.mk
 

@@ -2,7 +2,7 @@
 # need.sh SET…: sees to it that what the named sets need works, and installs the Debian packages of what doesn't.
 #
 #   build        compiler, server, its headers, libzstd, xxhash, libpq
-#   cli          compiler and the libraries of the program
+#   cli          compiler and the libraries of the program, and the programs with which it reads files
 #   npm, browser Node and npm; those and Chromium
 #   test         build + cli + Google Test, TAP, the sources of locales, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack, pg_cron and pgaudit where Debian has them
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
@@ -37,7 +37,7 @@ usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
-cli=(make compiler pkg-config libpq-pc curl ssl archive zlib bz2 lzma zstd expat1 uchardet simdjson cpp-httplib fmt csv kainjow-mustache xxhash)
+cli=(make compiler pkg-config libpq-pc curl ssl archive zlib bz2 lzma zstd expat1 uchardet simdjson microhttpd cpp-httplib fmt csv kainjow-mustache xxhash rapidjson bzip2 xz-utils zstd-program openpyxl)
 test=("${cli[@]}" gtest tap locales psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron pgaudit)
 sanitizers=(gtest clang)
 lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy psycopg3 promtool)
@@ -58,14 +58,14 @@ for set in "$@"; do
 		site) parts+=(mkdocs-material) ;;
 		examples) parts+=(ruby php java laravel spring) ;;
 		go) parts+=(compiler git go) ;;
-		gem) parts+=(railties fugit rubocop bundler git) ;;
+		gem) parts+=(railties fugit webrick rubocop bundler git) ;;
 		python) parts+=("${build[@]}" psycopg2 psycopg3 python-tests python-packaging git) ;;
 		celery) parts+=("${build[@]}" psycopg2 psycopg3 python-tests celery redis) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 libpq tap valgrind) ;; # libpq brings the headers of OpenSSL
 		versions) parts+=(debootstrap) ;;
 		cross) parts+=("${build[@]}" g++-aarch64-linux-gnu qemu-user lld) ;;
-		release) parts+=("${build[@]}" binutils dpkg-dev rpm ruby npm pkg-config curl archive expat1) ;; # the program runs, to write its manual page
+		release) parts+=("${build[@]}" binutils dpkg-dev rpm ruby npm pkg-config curl archive expat1 microhttpd) ;; # the program runs, to write its manual page
 		lintian | network | promtool) parts+=("$set") ;;
 		*) die "no such set: $set; $usage" ;;
 	esac
@@ -136,7 +136,7 @@ works() {
 		plperl) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/plperl.control" ] ;;
 		pgq3) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pgq.control" ] ;;
 		libpq-pc) provides libpq libpq-fe.h ;;
-		curl) provides 'libcurl >= 7.84' curl/curl.h ;;
+		curl) provides 'libcurl >= 7.76' curl/curl.h ;;
 		ssl) provides libcrypto openssl/hmac.h ;;
 		archive) provides libarchive archive.h ;;
 		bz2) includes bzlib.h && links -lbz2 ;;
@@ -145,7 +145,12 @@ works() {
 		uchardet) includes uchardet/uchardet.h && links -luchardet ;;
 		simdjson) provides 'simdjson >= 3' simdjson.h ;;
 		cpp-httplib) provides 'cpp-httplib >= 0.11' httplib.h && includes brotli/decode.h && includes zlib.h ;;
+		microhttpd) provides libmicrohttpd microhttpd.h ;;
 		fmt) provides 'fmt >= 9' fmt/format.h ;;
+		rapidjson) includes rapidjson/reader.h ;;
+		xz-utils) runs xz ;;
+		zstd-program) runs zstd ;;
+		openpyxl) /usr/bin/python3 -I -c 'import openpyxl' ;;
 		csv) includes csv.h && links -lcsv ;;
 		kainjow-mustache) includes kainjow/mustache.hpp ;;
 		xxhash) includes xxhash.h ;;
@@ -167,6 +172,7 @@ works() {
 		php | java) /usr/bin/python3 -B test/conformance/run.py --has "$1" ;;
 		ruby) /usr/bin/ruby -rpg -e "" ;;
 		railties) /usr/bin/ruby -e '%w[railties activerecord actionmailer pg].each { Gem::Specification.find_by_name(_1) }' ;;
+		webrick) /usr/bin/ruby -rwebrick -e "" ;;
 		fugit) /usr/bin/ruby -e 'gem "fugit"' || ! grep -q bookworm /etc/os-release ;; # Debian 13 lacks it
 		rubocop | bundler) [ -x "/usr/bin/$1" ] ;;
 		laravel | spring) /usr/bin/python3 -B test/docs/examples.py --has "$1" ;;
@@ -256,8 +262,11 @@ for part in "${missing[@]}"; do
 			package=$(fitting "postgresql-server-dev-$PG_MAJOR") || package=postgresql-server-dev-$PG_MAJOR keeps_server=''
 			packages+=("$package")
 			;;
-		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | bz2 | lzma | expat1 | uchardet | simdjson | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
+		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | bz2 | lzma | expat1 | uchardet | simdjson | microhttpd | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
 		zlib) packages+=(zlib1g-dev) ;;
+		rapidjson) packages+=(rapidjson-dev) ;;
+		zstd-program) packages+=(zstd) ;;
+		openpyxl) packages+=(python3-openpyxl) ;;
 		node) packages+=(nodejs) ;;
 		libpq | libpq-pc) packages+=(libpq-dev) ;;
 		cpp-httplib) packages+=(libcpp-httplib-dev libbrotli-dev zlib1g-dev) ;;
@@ -286,7 +295,7 @@ for part in "${missing[@]}"; do
 		go) slowly "unpacking Go" "$TOP/tools/need_go.sh" || say "need.sh: Go cannot be had ($(tail -n 1 "$log")); the tests in Go are skipped" ;;
 		java) packages+=(default-jdk-headless libpostgresql-jdbc-java) ;;
 		railties) packages+=(ruby ruby-railties ruby-activerecord ruby-actionmailer ruby-pg) ;;
-		fugit) packages+=(ruby-fugit) ;;
+		fugit | webrick) packages+=("ruby-$part") ;;
 		laravel) packages+=(php-cli php-pgsql php-illuminate-database) ;;
 		spring) packages+=(default-jdk-headless libpostgresql-jdbc-java libspring-jdbc-java) ;;
 		node-pg)

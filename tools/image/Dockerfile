@@ -11,7 +11,8 @@ RUN set -e; \
 	major=$(basename /usr/lib/postgresql/*/); \
 	entrypoint=/usr/local/bin/docker-entrypoint.sh; \
 	apt-get update; \
-	DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/queen/postgresql-$major-queen_*.deb /tmp/queen/queen-cli_*.deb; \
+	DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/queen/postgresql-$major-queen_*.deb /tmp/queen/queen-cli_*.deb \
+		bzip2 xz-utils zstd; \
 	if [ "$BASE_USER" = root ] && [ -e $entrypoint ]; then \
 		install /tmp/queen/image-postgres /usr/local/bin/postgres; \
 		install -D -m 644 /tmp/queen/image-entrypoint.sh /usr/local/lib/queen/entrypoint.sh; \
