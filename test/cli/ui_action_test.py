@@ -123,7 +123,7 @@ def text(db):
         visitor = site.visitor()
         target = address("/action", do="pause", queue=name)
         for page in (visitor.get(target), visitor.outcome(visitor.confirm(target))):
-            contains(page.body, "&lt;b a=&#39;&quot;&gt;&amp;amp;{{&gt;flash}}{{csrf}}\\u202e %41+")
+            contains(page.body, "&lt;b a=&apos;&quot;&gt;&amp;amp;{{&gt;flash}}{{csrf}}\\u202e %41+")
         visitor.confirm(address("/action", do="discard-dead", queue=name, id=job))
         equal(dead(db, name), 0)
         contains(visitor.get("/action?do=%1B%FF%00").text, 'unknown action "\\x1b\\xff')

@@ -4,7 +4,7 @@ import contextlib
 import http.client
 import os
 import re
-import resource
+import select
 import subprocess
 import tempfile
 import types
@@ -131,7 +131,7 @@ def headers(db):
         style = visitor.get(re.search(r'stylesheet" href="([^"]*)"', page.body)[1])
         equal((page.status, page.headers["Content-Encoding"], page.headers["Cache-Control"]), (200, None, "no-store"))
         contains(style.headers["Cache-Control"], "immutable")
-        for answer in (page, style, site.stranger().get("/"), visitor.get("/nowhere"), raw(site, b"?\r\n\r\n")):
+        for answer in (page, style, site.stranger().get("/"), visitor.get("/nowhere"), visitor.get("/?" + "a" * 9000)):
             contains(answer.headers["Content-Security-Policy"], "default-src 'none'", "frame-ancestors 'none'")
             assert "unsafe" not in answer.headers["Content-Security-Policy"]
             equal(answer.headers["X-Content-Type-Options"], "nosniff")
@@ -147,15 +147,19 @@ def too_large(db):
         visitor = site.visitor()
         head = f"Host: 127.0.0.1:{site.port}\r\nOrigin: {site.origin}\r\nCookie: {visitor.cookie}\r\n"
         for request, status in ((f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: {2**24 + 1}\r\n\r\n", 413),
-                                (f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: {2**64}\r\n\r\n", 413),
+                                (f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: {2**62}\r\n\r\n", 413),
                                 (f"POST /login HTTP/1.1\r\n{head}Content-Length: 9000\r\n\r\n", 413),
-                                (f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: -1\r\n\r\n", 411),
+                                (f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: -1\r\n\r\n", 400),
                                 (f"POST {PAUSE} HTTP/1.1\r\n{head}Transfer-Encoding: chunked\r\n\r\n", 411),
                                 (f"GET /?{'a' * 9000} HTTP/1.1\r\n{head}\r\n", 414),
-                                (f"GET /?{'a' * 100000}", 431),
+                                (f"GET /?{'a' * 100000}", 414),
+                                (f"GET / HTTP/1.1\r\n{head}A: {'b' * 33000}\r\n\r\n", 431),
                                 (f"GET / HTTP/1.1\r\n{head}" + "A: b\r\n" * 10000 + "\r\n", 431)):
             answer = raw(site, request.encode())
             equal((answer.status, answer.text != ""), (status, True))
+        assert raw(site, f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: {2**64}\r\n\r\n".encode()).status in (400, 413)
+        # a browser reads the answer only when it has sent everything
+        equal(site.stranger().post("/login", {"token": "a" * 2**24}).status, 413)
         form = visitor.form(PAUSE)
         contains(visitor.post(PAUSE, {**form, "shown": "a&" * 20000}).text, "more than 10000 fields")
         equal(visitor.get(PAUSE, Range="bytes=" + "-," * 4000 + "-").status, 200)
@@ -174,9 +178,18 @@ def slow_clients(db):
         for link in slow:
             link.sendall(login.encode())
         equal(visitor.get(PAUSE).status, 200)
-        # had it run into its time limit instead, it would have been told so
         equal(slow[0].recv(100), b"")
-        assert len(os.listdir(f"/proc/{site.process.pid}/task")) <= 129
+        # had they run into their time limit instead, these would be gone too
+        equal(select.select(slow[-100:], [], [], 0)[0], [])
+        assert until(lambda: len(os.listdir(f"/proc/{site.process.pid}/task")) <= 130)
+
+
+@test
+def endless_head(db):
+    """a client is dropped if its head never ends, although it keeps sending"""
+    with Site(db) as site, site.connect() as link:
+        link.sendall(b"GET / HTTP/1.1\r\nA: ")
+        assert until(lambda: link.send(b"a") and select.select([link], [], [], 0.2)[0])
 
 
 @test
@@ -202,22 +215,51 @@ def one_part(db):
                      and "took too long" in page.text)
 
 
-@test
-def broken_download(db):
-    """a download that loses its connection does not look complete"""
+def fill_download(db):
+    """More than the sockets hold, so that the program waits for us."""
     db.sql("SELECT queen.create_queue('mail', 'work')")
     db.sql("SELECT queen.enqueue('mail', to_jsonb(repeat('a', 10000))) FROM generate_series(1, 3000)")
     db.sql("SELECT queen.fail(message_id, receipt, 'boom') FROM queen.dequeue('mail', 3000)")
+
+
+def begin_download(site, version="1.1"):
+    with site.connect() as link:
+        link.sendall(f"GET /dead/download?queue=mail&format=ndjson HTTP/{version}\r\n"
+                     f"Host: localhost\r\nCookie: {site.visitor().cookie}\r\n\r\n".encode())
+        response = http.client.HTTPResponse(link)
+        response.begin()
+        return response
+
+
+def assert_broken(response):
+    with contextlib.suppress(ConnectionResetError):
+        raise AssertionError(f"got {len(response.read())} bytes as if they were all")
+
+
+@test
+def abandoned_download(db):
+    """a download that nobody reads gives its connection back, and does not delay a stop"""
+    fill_download(db)
+    with Site(db) as site:
+        for _ in range(5):   # one more than the pool has
+            begin_download(site).close()
+        equal(begin_download(site).read().count(b"\n"), 3000)
+        stalled = begin_download(site, "1.0")
+        site.process.terminate()
+        equal(site.process.wait(), 0)
+        assert_broken(stalled)
+
+
+@test
+def broken_download(db):
+    """a download that loses its connection does not look complete"""
+    fill_download(db)
     with Site(db, "--timeout", "0") as site:
-        link = http.client.HTTPConnection("127.0.0.1", site.port)
-        link.request("GET", "/dead/download?queue=mail&format=ndjson", headers={"Cookie": site.visitor().cookie})
-        # more than the sockets hold, so the program waits for us
-        response = link.getresponse()
-        db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'queen ui'")
-        try:
-            raise AssertionError(f"got {len(response.read())} bytes as if they were all")
-        except http.client.IncompleteRead:
-            contains(site.log(), "a download has failed")
+        for version in ("1.1", "1.0"):
+            response = begin_download(site, version)
+            db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'queen ui'")
+            assert_broken(response)
+        contains(site.log(), "a download has failed")
 
 
 @test
@@ -287,6 +329,4 @@ def start(db):
         contains(db.error("ui", "--listen", str(site.port)), "Address already in use")
 
 
-# the stack that a thread gets with "ulimit -s unlimited", which a long Range header must not overflow
-resource.setrlimit(resource.RLIMIT_STACK, (2**21, resource.getrlimit(resource.RLIMIT_STACK)[1]))
 main()

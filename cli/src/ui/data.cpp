@@ -3,6 +3,8 @@
  */
 #include "ui/data.h"
 
+#include <kainjow/mustache.hpp>
+
 #include "base/text.h"
 
 namespace queen::cli::ui
@@ -13,27 +15,12 @@ namespace
 
 constexpr Oid boolean_type = 16;
 
-std::string
-with_entities(std::string_view text)
-{
-	std::string out;
-
-	for (const char byte : text)
-		if (byte == '&' || byte == '<' || byte == '>')
-			out += byte == '&' ? "&amp;" : byte == '<' ? "&lt;" : "&gt;";
-		else if (byte == '"' || byte == '\'')
-			out += byte == '"' ? "&quot;" : "&#39;";
-		else
-			out += byte;
-	return out;
-}
-
 } // namespace
 
 std::string
 escaped(std::string_view text)
 {
-	return with_entities(for_terminal(text, true));
+	return kainjow::mustache::html_escape(for_terminal(text, true));
 }
 
 Data::Data(std::string_view text) : markup_(escaped(text))
@@ -81,7 +68,7 @@ Data::html(std::string markup)
 Data
 Data::exact(std::string_view text)
 {
-	return html(with_entities(text));
+	return html(kainjow::mustache::html_escape(std::string(text)));
 }
 
 Data &

@@ -1,20 +1,19 @@
 /*
  * http.cpp: an HTTP server with limits. See http.h.
  *
- * cpp-httplib parses and writes. Its own loop bounds neither the size of a head nor the time of a request, and a few
- * silent clients hold all its threads, so the sockets are handled here: a thread and one request for each connection.
+ * libmicrohttpd gives each connection a thread, and we answer one request on it. The library's own time limit starts
+ * again with each byte, and it turns new clients away while silent ones hold their places, so Clients keeps the time.
  */
 #include "ui/http.h"
 
-#include <fcntl.h>
-#include <httplib.h>
+#include <microhttpd.h>
+#include <netdb.h>
 #include <poll.h>
 
-#include <algorithm>
 #include <atomic>
 #include <charconv>
 #include <cstring>
-#include <list>
+#include <future>
 #include <thread>
 
 #include <fmt/format.h>
@@ -29,11 +28,12 @@ namespace queen::cli::ui
 namespace
 {
 
-using Clock = std::chrono::steady_clock;
 using namespace std::chrono_literals;
 
 constexpr size_t most_clients = 128;
+constexpr size_t most_target_bytes = 8 * 1024;
 constexpr size_t most_head_bytes = 32 * 1024;
+constexpr size_t buffer_bytes = 2 * most_head_bytes; /* the library also keeps an index of the head there */
 constexpr auto head_time = 10s;
 constexpr auto body_time = 60s;
 constexpr auto write_time = 30s; /* for each piece of a response */
@@ -41,7 +41,7 @@ constexpr auto linger_time = 2s;
 constexpr auto grace_time = 500ms; /* before a client may have to make room for another */
 
 /* Markup that got past the escaping could run no script, load nothing and send no form elsewhere. */
-const httplib::Headers safety_headers = {
+const std::map<std::string, std::string> safety_headers = {
 	{"Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
 								"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"},
 	{"Cross-Origin-Opener-Policy", "same-origin"},
@@ -51,304 +51,286 @@ const httplib::Headers safety_headers = {
 	{"X-Frame-Options", "DENY"},
 };
 
-/* Some versions of the library would close the connection without a word. */
-constexpr std::string_view head_refusal = "HTTP/1.1 431 Request Header Fields Too Large\r\n"
-										  "Connection: close\r\nContent-Type: text/plain\r\n\r\n"
-										  "The address and the headers of the request are too large.\n";
-
-/* As HttpRequest has them. Each line ends with a line feed. */
-std::map<std::string, std::string>
-parse_headers(std::string_view lines)
+struct Client
 {
-	std::map<std::string, std::string> headers;
-
-	for (size_t end = 0; (end = lines.find('\n')) != std::string_view::npos; lines.remove_prefix(end + 1))
+	/* From now on we wait for the client, but only so long. */
+	void
+	expect_within(Clock::duration time)
 	{
-		const size_t colon = lines.substr(0, end).find(':');
-
-		if (colon == std::string_view::npos)
-			continue;
-
-		const std::string name = lower_case(lines.substr(0, colon));
-		std::string value(lines.substr(colon + 1, end - colon - 1));
-
-		value.erase(value.find_last_not_of(" \t\r") + 1);
-		value.erase(0, value.find_first_not_of(" \t"));
-		if (const auto [entry, is_new] = headers.try_emplace(name, value); !is_new)
-			entry->second += (name == "cookie" ? "; " : ", ") + value;
+		awaited_since = Clock::now();
+		deadline = Clock::now() + time;
 	}
-	return headers;
-}
 
-/* What one version or another of the library wants of a stream, and does not need here. */
-struct PlainStream : httplib::Stream
-{
-	// clang-format off
-	// NOLINTBEGIN(modernize-use-override)
-	bool is_readable() const { return true; }
-	bool is_writable() const { return true; }
-	bool wait_readable() const { return true; }
-	bool wait_writable() const { return true; }
-	time_t duration() const { return 0; }
-	void get_remote_ip_and_port(std::string &, int &) const {}
-	void get_local_ip_and_port(std::string &, int &) const {}
-	// NOLINTEND(modernize-use-override)
-	// clang-format on
+	void
+	keep_waiting()
+	{
+		awaited_since = deadline = never;
+	}
+
+	/* A download is reset, because to a client of HTTP/1.0, such as nginx, a closed one would look complete. */
+	void
+	drop()
+	{
+		const sockaddr nowhere = {AF_UNSPEC};
+
+		if (!is_downloading || connect(socket, &nowhere, sizeof(nowhere)) != 0)
+			shutdown(socket, SHUT_RDWR);
+		is_done = true;
+	}
+
+	int socket = -1;
+	std::string target;
+	OptionalText body; /* once it is asked for */
+	std::atomic<Clock::time_point> awaited_since = never;
+	std::atomic<Clock::time_point> deadline = never;
+	std::atomic<bool> is_downloading = false;
+	std::atomic<bool> is_done = false;
 };
 
-/* A client's socket, from which only so many bytes are read, and only for so long. */
-class Client : public PlainStream
+class Clients
 {
   public:
-	Client(int socket, int until) : socket_(socket), until_(until)
+	static void
+	on_connection(void *self, MHD_Connection *connection, void **context, MHD_ConnectionNotificationCode event)
 	{
-	}
+		Clients &clients = *static_cast<Clients *>(self);
+		const int socket = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+		const std::lock_guard lock(clients.mutex_);
 
-	~Client() override
-	{
-		close(socket_);
-	}
-
-	/*
-	 * Receive the head, of which the library gets only the first line. It refuses a header of more than 8 kB, a long Range
-	 * overflows the stack of its regular expression, and compression would let the size of a response betray its secrets.
-	 * Returns false if the head is too large.
-	 */
-	bool
-	receive_head()
-	{
-		const std::string_view blank_line = "\r\n\r\n";
-		size_t end = std::string::npos;
-
-		for (size_t seen = 0; end == std::string::npos && seen < most_head_bytes && receive(accepted + head_time);)
+		clients.by_socket_.erase(socket);
+		if (event == MHD_CONNECTION_NOTIFY_STARTED)
 		{
-			end = input_.find(blank_line, seen - std::min(seen, blank_line.size()));
-			seen = input_.size();
+			Client &client = clients.by_socket_[socket];
+
+			client.socket = socket;
+			client.expect_within(head_time);
+			*context = &client;
 		}
-		head_size_ = end != std::string::npos ? end + blank_line.size() : input_.size();
-		for_library_ = input_.substr(0, input_.find('\n') + 1);
-		if (end != std::string::npos)
-		{
-			headers = parse_headers(std::string_view(input_).substr(0, head_size_).substr(for_library_.size()));
-			for_library_ += headers.contains("expect") ? "Expect: 100-continue\r\n\r\n" : "\r\n";
-		}
-		return head_size_ < most_head_bytes;
 	}
 
-	/* Empty if it does not arrive in time. */
-	OptionalText
-	receive_body(size_t size)
+	static MHD_Result
+	on_accept(void *self, const sockaddr *, socklen_t)
 	{
-		const Clock::time_point deadline = Clock::now() + body_time;
-
-		while (input_.size() < head_size_ + size)
-			if (!receive(deadline))
-				return std::nullopt;
-		return input_.substr(head_size_, size);
+		static_cast<Clients *>(self)->reduce_to(most_clients - 1);
+		return MHD_YES;
 	}
 
-	ssize_t
-	read(char *to, size_t size) override
-	{
-		size = for_library_.copy(to, size, taken_);
-		taken_ += size;
-		return static_cast<ssize_t>(size);
-	}
-
-	ssize_t
-	write(const char *from, size_t size) override
-	{
-		const Clock::time_point deadline = Clock::now() + write_time;
-
-		for (size_t done = 0; done < size;)
-		{
-			const ssize_t sent = send(socket_, from + done, size - done, MSG_NOSIGNAL);
-
-			if (sent >= 0)
-				done += static_cast<size_t>(sent);
-			else if (errno != EAGAIN || !await(POLLOUT, deadline))
-				return -1;
-		}
-		return static_cast<ssize_t>(size);
-	}
-
-	/* Closing with unread input would reset the connection, and the client might never see why it was refused. */
+	/* Wait until no more than so many are left. */
 	void
-	linger()
+	reduce_to(size_t most)
 	{
-		const Clock::time_point deadline = Clock::now() + linger_time;
-
-		shutdown(socket_, SHUT_WR);
-		while (receive(deadline))
-			input_.clear();
+		while (drop_late(most) > most)
+			std::this_thread::sleep_for(1ms);
 	}
 
-	socket_t
-	socket() const override
+	/* Drop those past their deadlines, and the slowest if there are too many. Returns how many there were. */
+	size_t
+	drop_late(size_t most = most_clients)
 	{
-		return socket_;
-	}
+		const std::lock_guard lock(mutex_);
+		const Clock::time_point now = Clock::now();
+		Client *slowest = nullptr;
+		size_t count = 0;
 
-	std::map<std::string, std::string> headers;
-	std::thread thread;
-	const Clock::time_point accepted = Clock::now();
-	std::atomic<bool> is_awaited = false;
-	std::atomic<bool> is_done = false;
+		for (auto &[socket, client] : by_socket_)
+		{
+			if (client.is_done)
+				continue;
+			count++;
+			if (client.deadline.load() < now)
+				client.drop();
+			else if (client.awaited_since.load() <
+					 (slowest != nullptr ? slowest->awaited_since.load() : now - grace_time))
+				slowest = &client;
+		}
+		if (count > most && slowest != nullptr)
+			slowest->drop();
+		return count;
+	}
 
   private:
-	bool
-	await(short event, Clock::time_point deadline)
-	{
-		pollfd ready[] = {{socket_, event, 0}, {until_, POLLIN, 0}};
-		const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
-
-		is_awaited = true;
-		/* EINTR: the signal that asks for a stop */
-		while (left > 0 && poll(ready, std::size(ready), static_cast<int>(left)) < 0 && errno == EINTR)
-			;
-		is_awaited = false;
-		return ready[0].revents != 0;
-	}
-
-	bool
-	receive(Clock::time_point deadline)
-	{
-		char piece[16 * 1024];
-		const ssize_t size = await(POLLIN, deadline) ? recv(socket_, piece, sizeof(piece), 0) : 0;
-
-		if (size > 0)
-			input_.append(piece, static_cast<size_t>(size));
-		return size > 0;
-	}
-
-	const int socket_;
-	const int until_;
-	std::string input_;
-	std::string for_library_;
-	size_t head_size_ = 0;
-	size_t taken_ = 0;
+	std::mutex mutex_;
+	std::map<int, Client> by_socket_;
 };
 
-thread_local Client *current_client;
-
-/* The library would also unpack a body, take one of any size in chunks, and refuse a form of more than 8 kB. */
-std::string
-read_body(Client &client, const HttpRequest &request, size_t most_bytes)
+/* A page writes its download and the library asks for it, so they run in two threads with a socket between them. */
+struct Download
 {
-	const std::string length = request.header("content-length");
-	size_t size = 0;
-	const auto [end, error] = std::from_chars(length.data(), length.data() + length.size(), size);
-
-	if (error == std::errc::invalid_argument || *end != '\0' || request.headers.contains("transfer-encoding"))
-		throw Refusal(411, "the request does not state its length");
-	if (error != std::errc() || size > most_bytes)
-		throw Refusal(413, fmt::format("the request has {} bytes, and the limit is {}", length, most_bytes));
-	if (OptionalText body = client.receive_body(size))
-		return std::move(*body);
-	throw Refusal(408, "the request did not arrive in time");
-}
-
-bool
-stream(const std::function<void(const Response::Write &)> &produce, httplib::DataSink &sink)
-{
-	try
+	static ssize_t
+	on_read(void *self, std::uint64_t, char *to, size_t size)
 	{
-		produce([&](std::string_view piece) {
-			/* an empty chunk would end the response */
-			if (!piece.empty() && !sink.write(piece.data(), piece.size()))
-				throw Interrupted();
-		});
-		sink.done();
-		return true;
-	}
-	catch (const std::exception &error)
-	{
-		note(fmt::format("queen: a download has failed: {}", error.what()));
-		return false;
-	}
-}
+		Download &download = *static_cast<Download *>(self);
 
-void
-exchange(const std::function<Response(const HttpRequest &)> &answer, const httplib::Request &in, httplib::Response &out)
-{
-	Client &client = *current_client;
-	HttpRequest request = {in.method, in.target, client.headers, peer_address(client.socket()),
-						   peer_user(client.socket())};
-
-	request.body = [&](size_t most_bytes) { return read_body(client, request, most_bytes); };
-
-	Response response = answer(request);
-
-	out.status = response.status;
-	for (const auto &[name, value] : response.headers)
-		out.set_header(name, value);
-	if (!out.has_header("Cache-Control"))
-		out.set_header("Cache-Control", "no-store");
-	if (response.produce)
-		out.set_chunked_content_provider(
-			response.content_type,
-			[produce = std::move(response.produce)](size_t, httplib::DataSink &sink) { return stream(produce, sink); });
-	else
-		out.set_content(response.body, response.content_type);
-}
-
-/* The library refuses these by itself, with an empty page. */
-httplib::Server::HandlerResponse
-explain_refusal(const httplib::Request &, httplib::Response &out)
-{
-	if (!out.body.empty() || (out.status != 400 && out.status != 414))
-		return httplib::Server::HandlerResponse::Unhandled;
-	out.set_content(out.status == 414 ? "the address has more than 8 kB\n" : "the request is malformed or incomplete\n",
-					"text/plain");
-	return httplib::Server::HandlerResponse::Handled;
-}
-
-} // namespace
-
-class HttpServer::Engine : public httplib::Server
-{
-  public:
-	int
-	listener() const
-	{
-		return svr_sock_;
-	}
-
-	void
-	serve(Client &client)
-	{
-		current_client = &client;
 		try
 		{
-			if (client.receive_head())
-				process(*this, client);
-			else
-				client.write(head_refusal.data(), head_refusal.size());
+			download.client.keep_waiting();
+			size = download.read(to, size);
+			download.client.expect_within(write_time);
+			return size > 0 ? static_cast<ssize_t>(size) : MHD_CONTENT_READER_END_OF_STREAM;
 		}
 		catch (const std::exception &error)
 		{
-			note(fmt::format("queen: a request has failed: {}", error.what()));
+			note(fmt::format("queen: a download has failed: {}", error.what()));
+			download.client.drop();
+			return MHD_CONTENT_READER_END_WITH_ERROR;
 		}
-		client.linger();
-		client.is_done = true;
 	}
 
-	int port = 0;
-
-  private:
-	/* Later versions of the library also take the addresses. */
-	template <typename Self>
-	static void
-	process(Self &self, Client &client)
+	size_t
+	read(char *to, size_t size)
 	{
-		bool closed = false;
-
-		if constexpr (requires { self.process_request(client, true, closed, nullptr); })
-			self.process_request(client, true, closed, nullptr);
-		else
-			self.process_request(client, "", 0, "", 0, true, closed, nullptr);
+		if (int ends[2]; !producing.valid())
+		{
+			checked(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends), "could not create a socket");
+			input.reset(ends[0]);
+			client.is_downloading = true;
+			producing = std::async(std::launch::async, &Download::write, this, Descriptor(ends[1]));
+		}
+		size = checked(static_cast<int>(recv(input.get(), to, size, 0)), "could not read");
+		if (size == 0)
+			producing.get();
+		return size;
 	}
+
+	void
+	write(Descriptor output) const // NOLINT(performance-unnecessary-value-param): closing it ends the download
+	{
+		produce([&](std::string_view piece) {
+			if (send(output.get(), piece.data(), piece.size(), MSG_NOSIGNAL) != std::ssize(piece))
+				throw Interrupted();
+		});
+	}
+
+	Client &client;
+	std::function<void(const Response::Write &)> produce;
+	std::future<void> producing;
+	Descriptor input{-1}; /* is closed first, which ends the other thread */
 };
+
+/* Thrown through the answer, which starts again when the body has arrived. */
+struct BodyPending
+{
+};
+
+std::string
+body_of(Client &client, const HttpRequest &request, size_t most_bytes)
+{
+	const std::string length = request.header("content-length");
+	size_t size = 0;
+
+	if (length.empty() || request.headers.contains("transfer-encoding"))
+		throw Refusal(411, "the request does not state its length");
+	if (std::from_chars(length.data(), length.data() + length.size(), size).ec != std::errc() || size > most_bytes)
+		throw Refusal(413, fmt::format("the request has {} bytes, and the limit is {}", length, most_bytes));
+	if (!client.body)
+		throw BodyPending();
+	return std::move(*client.body);
+}
+
+MHD_Result
+on_header(void *request, MHD_ValueKind, const char *key, const char *value)
+{
+	const auto [entry, is_new] = static_cast<HttpRequest *>(request)->headers.try_emplace(lower_case(key));
+
+	entry->second.append(is_new ? "" : entry->first == "cookie" ? "; " : ", ").append(without_blanks(value));
+	return MHD_YES;
+}
+
+Response
+response_to(MHD_Connection *connection, const char *method, Client &client, const HttpServer::Answer &answer)
+{
+	HttpRequest request = {method, client.target, {}, peer_address(client.socket), peer_user(client.socket)};
+
+	if (client.target.size() > most_target_bytes)
+		return {414, {}, "text/plain", "the address has more than 8 kB\n"};
+	if (MHD_get_connection_info(connection, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)->header_size > most_head_bytes)
+		return {431, {}, "text/plain", "the headers have more than 32 kB\n"};
+	MHD_get_connection_values(connection, MHD_HEADER_KIND, on_header, &request);
+	request.body = [&](size_t most_bytes) { return body_of(client, request, most_bytes); };
+	return answer(request);
+}
+
+MHD_Result
+send_response(MHD_Connection *connection, Client &client, Response response)
+{
+	std::multimap<std::string, std::string> headers(response.headers.begin(), response.headers.end());
+	const std::unique_ptr<MHD_Response, decltype(&MHD_destroy_response)> out(
+		response.produce
+			? MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, buffer_bytes, Download::on_read,
+												new Download{client, std::move(response.produce)},
+												[](void *download) { delete static_cast<Download *>(download); })
+			: MHD_create_response_from_buffer(response.body.size(), response.body.data(), MHD_RESPMEM_MUST_COPY),
+		MHD_destroy_response);
+
+	headers.insert(safety_headers.begin(), safety_headers.end());
+	headers.insert({{"Content-Type", response.content_type}, {"Connection", "close"}});
+	if (!headers.contains("Cache-Control"))
+		headers.emplace("Cache-Control", "no-store");
+	for (const auto &[name, value] : headers)
+		if (!out || MHD_add_response_header(out.get(), name.c_str(), value.c_str()) == MHD_NO)
+			throw Error("could not send the header " + name);
+	client.expect_within(write_time);
+	return MHD_queue_response(connection, response.status, out.get());
+}
+
+/* Only here does the library show the target before it decodes it. The result is the context of the next two. */
+void *
+on_target(void *, const char *target, MHD_Connection *connection)
+{
+	void *client = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
+
+	static_cast<Client *>(client)->target = target != nullptr ? target : "";
+	return client;
+}
+
+/* Called after the head, and unless that is answered, for each piece of the body and at its end. */
+MHD_Result
+on_request(void *answer, MHD_Connection *connection, const char *, const char *method, const char *, const char *piece,
+		   size_t *size, void **context)
+{
+	Client &client = *static_cast<Client *>(*context);
+
+	try
+	{
+		if (*size > 0)
+		{
+			client.body.value().append(piece, std::exchange(*size, 0));
+			return MHD_YES;
+		}
+		client.keep_waiting();
+		return send_response(connection, client,
+							 response_to(connection, method, client, *static_cast<HttpServer::Answer *>(answer)));
+	}
+	catch (const BodyPending &)
+	{
+		client.body.emplace();
+		client.expect_within(body_time);
+		return MHD_YES;
+	}
+	catch (const std::exception &error)
+	{
+		note(fmt::format("queen: a request has failed: {}", error.what()));
+		return MHD_NO;
+	}
+}
+
+/* Closing with unread input would reset the connection, and the client might never see why it was refused. */
+void
+on_end(void *, MHD_Connection *, void **context, MHD_RequestTerminationCode)
+{
+	Client &client = *static_cast<Client *>(*context);
+	pollfd input = {client.socket, POLLIN, 0};
+	char ignored[16 * 1024];
+
+	client.is_downloading = false;
+	client.expect_within(linger_time);
+	shutdown(client.socket, SHUT_WR);
+	while (!client.is_done && poll(&input, 1, -1) > 0 && recv(client.socket, ignored, sizeof(ignored), 0) > 0)
+		;
+	client.is_done = true;
+}
+
+} // namespace
 
 std::string
 HttpRequest::header(const std::string &name) const
@@ -356,96 +338,63 @@ HttpRequest::header(const std::string &name) const
 	return headers.contains(name) ? headers.at(name) : "";
 }
 
-HttpServer::HttpServer(const std::string &address, int port) : engine_(std::make_unique<Engine>())
+/* The library would listen only once it answers, but the pages need their port before that. */
+HttpServer::HttpServer(const std::string &address, int port)
 {
-	/* not the library's SO_REUSEPORT, with which a second program would silently get half of the requests */
-	engine_->set_socket_options([](int socket) {
-		const int on = 1;
+	const addrinfo wanted = {.ai_socktype = SOCK_STREAM};
+	addrinfo *found = nullptr;
+	const int failure = getaddrinfo(address.c_str(), std::to_string(port).c_str(), &wanted, &found);
+	const std::unique_ptr<addrinfo, decltype(&freeaddrinfo)> addresses(found, freeaddrinfo);
+	const int on = 1;
 
-		setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
-	});
-	engine_->set_tcp_nodelay(true).set_default_headers(safety_headers);
-	engine_->set_error_handler(httplib::Server::HandlerWithResponse(explain_refusal));
-	engine_->port = port == 0 ? engine_->bind_to_any_port(address) : engine_->bind_to_port(address, port) ? port : -1;
-	if (engine_->port < 0)
-		throw Error(fmt::format("could not listen on {}, port {}: {}", address, port, std::strerror(errno)),
-					"Choose another address or port with --listen.");
-	/* the library's backlog is 5 */
-	listen(engine_->listener(), SOMAXCONN);
-	fcntl(engine_->listener(), F_SETFL, O_NONBLOCK);
-}
-
-HttpServer::~HttpServer()
-{
-	close(engine_->listener());
+	for (; found != nullptr; found = found->ai_next)
+	{
+		listener_.reset(socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+		setsockopt(listener_.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
+		if (bind(listener_.get(), found->ai_addr, found->ai_addrlen) == 0 && listen(listener_.get(), SOMAXCONN) == 0)
+			return;
+	}
+	throw Error(fmt::format("could not listen on {}, port {}: {}", address, port,
+							failure != 0 ? gai_strerror(failure) : std::strerror(errno)),
+				"Choose another address or port with --listen.");
 }
 
 int
 HttpServer::port() const
 {
-	return engine_->port;
+	return local_port(listener_.get());
 }
 
 void
-HttpServer::serve(const std::function<Response(const HttpRequest &)> &answer, const std::function<void()> &tidy,
-				  int until)
+HttpServer::serve(Answer answer, const std::function<void()> &tidy, int until)
 {
-	std::list<Client> clients; /* the oldest first */
-	Clock::time_point tidied = Clock::now();
+	Clients clients;
+	const auto stop = [&](MHD_Daemon *running) {
+		MHD_quiesce_daemon(running); /* which also leaves the listener to us */
+		clients.reduce_to(0);
+		MHD_stop_daemon(running);
+	};
+	// clang-format off
+	const std::unique_ptr<MHD_Daemon, decltype(stop)> daemon(MHD_start_daemon(
+		MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION | MHD_USE_ITC, 0,
+		Clients::on_accept, &clients, on_request, &answer,
+		MHD_OPTION_LISTEN_SOCKET, listener_.get(),
+		MHD_OPTION_CONNECTION_MEMORY_LIMIT, buffer_bytes,
+		MHD_OPTION_NOTIFY_CONNECTION, Clients::on_connection, &clients,
+		MHD_OPTION_URI_LOG_CALLBACK, on_target, nullptr,
+		MHD_OPTION_NOTIFY_COMPLETED, on_end, nullptr,
+		MHD_OPTION_END), stop);
+	// clang-format on
+	pollfd end = {until, POLLIN, 0};
 
-	engine_->set_pre_routing_handler([&](const httplib::Request &in, httplib::Response &out) {
-		exchange(answer, in, out);
-		return httplib::Server::HandlerResponse::Handled;
-	});
-	for (;;)
+	if (!daemon)
+		throw Error("could not start the HTTP server");
+	for (int seconds = 1; poll(&end, 1, 1000) <= 0; seconds++)
 	{
-		pollfd ready[] = {{engine_->listener(), POLLIN, 0}, {until, POLLIN, 0}};
-
-		poll(ready, std::size(ready), 1000);
-		if (ready[1].revents != 0)
-			break;
-		clients.remove_if([](Client &client) { return client.is_done && (client.thread.join(), true); });
-		if (Clock::now() - tidied > 5s)
-		{
+		clients.drop_late();
+		if (seconds % 5 == 0)
 			tidy();
-			tidied = Clock::now();
-		}
-		if (ready[0].revents == 0)
-			continue;
-		if (clients.size() >= most_clients)
-		{
-			/* the oldest of those that keep us waiting makes room */
-			const auto slowest = std::find_if(clients.begin(), clients.end(),
-											  [](const Client &client) { return client.is_awaited.load(); });
-
-			if (slowest != clients.end() && Clock::now() - slowest->accepted > grace_time)
-				shutdown(slowest->socket(), SHUT_RDWR);
-			std::this_thread::sleep_for(1ms);
-			continue;
-		}
-
-		const int socket = accept4(engine_->listener(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
-
-		if (socket < 0)
-		{
-			std::this_thread::sleep_for(10ms); /* perhaps out of descriptors */
-			continue;
-		}
-
-		Client &client = clients.emplace_back(socket, until);
-
-		try
-		{
-			client.thread = std::thread([&] { engine_->serve(client); });
-		}
-		catch (const std::system_error &)
-		{
-			clients.pop_back(); /* out of threads */
-		}
 	}
-	shutdown(engine_->listener(), SHUT_RDWR);
-	for (Client &client : clients)
-		client.thread.join();
 }
 
 std::unique_ptr<HttpServer>

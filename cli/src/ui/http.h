@@ -7,6 +7,7 @@
 #include "base/signals.h"
 #include "ui/endpoint.h"
 #include "ui/page.h"
+#include "worker/system.h"
 
 namespace queen::cli::ui
 {
@@ -22,7 +23,10 @@ struct HttpRequest
 	std::string client;							/* its IP address */
 	std::optional<unsigned> local_user;			/* who owns the client's socket, if that is on this machine */
 
-	/* Reads it, so call it once, and only for a client that is welcome. Throws Refusal. */
+	/*
+	 * Call it once, and only for a client that is welcome. Change nothing before: the first call ends the answer, which
+	 * starts again when the body has arrived. Throws Refusal.
+	 */
 	std::function<std::string(size_t most_bytes)> body;
 };
 
@@ -41,20 +45,18 @@ class Refusal : public Error
 class HttpServer
 {
   public:
+	using Answer = std::function<Response(const HttpRequest &)>;
+
 	/* Port 0 is any free one. Throws Error. */
 	HttpServer(const std::string &address, int port);
-	~HttpServer();
 
 	int port() const;
 
 	/* Until the descriptor is readable and the requests under way are answered. tidy is called every few seconds. */
-	void serve(const std::function<Response(const HttpRequest &)> &answer, const std::function<void()> &tidy,
-			   int until = stop_descriptor());
+	void serve(Answer answer, const std::function<void()> &tidy, int until = stop_descriptor());
 
   private:
-	class Engine;
-
-	std::unique_ptr<Engine> engine_;
+	Descriptor listener_;
 };
 
 /* Throws Error, unless or_any_port lets it take a free port instead. */

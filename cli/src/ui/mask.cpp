@@ -199,10 +199,8 @@ Mask::Mask(std::string_view what)
 	{
 		end = what.find(',', at);
 
-		std::string name = lower_case(what.substr(at, end - at));
+		const std::string name = lower_case(without_blanks(what.substr(at, end - at)));
 
-		name.erase(name.find_last_not_of(' ') + 1);
-		name.erase(0, name.find_first_not_of(' '));
 		/* a pattern would match nothing, and so mask nothing */
 		if (name.empty() || name.find_first_of("*?|\"\\") != std::string::npos)
 			throw UsageError(

@@ -50,6 +50,12 @@ copy_address(const Address &from, __be16 &port, __be32 *host)
 
 } // namespace
 
+int
+local_port(int socket)
+{
+	return ntohs(address_of(socket, getsockname).v4.sin_port);
+}
+
 std::string
 peer_address(int socket)
 {

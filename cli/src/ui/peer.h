@@ -10,6 +10,8 @@
 namespace queen::cli::ui
 {
 
+int local_port(int socket);
+
 /* Its IP address. */
 std::string peer_address(int socket);
 

@@ -10,7 +10,7 @@
 #include <algorithm>
 #include <utility>
 
-#include <fmt/format.h>
+#include <fmt/ranges.h>
 
 namespace queen::cli::ui
 {
@@ -42,13 +42,10 @@ std::string
 new_secret()
 {
 	unsigned char bytes[24];
-	std::string digits;
 
 	if (RAND_bytes(bytes, sizeof(bytes)) != 1)
 		throw Error("could not generate random bytes");
-	for (const unsigned char byte : bytes)
-		digits += fmt::format("{:02x}", byte);
-	return digits;
+	return fmt::format("{:02x}", fmt::join(bytes, ""));
 }
 
 bool

@@ -3,9 +3,9 @@
  */
 #include "ui/url.h"
 
+#include <curl/curl.h>
+
 #include <algorithm>
-#include <cctype>
-#include <charconv>
 
 #include <fmt/format.h>
 
@@ -20,25 +20,19 @@ namespace
 /* More than fit in an address. A form of short ones would need thirty times its size in memory. */
 constexpr size_t most_parameters = 10000;
 
+using CurlText = std::unique_ptr<char, decltype(&curl_free)>;
+
 std::string
 decoded(std::string_view text)
 {
-	std::string out;
+	std::string out(text);
+	int size = 0;
 
-	for (size_t at = 0; at < text.size(); at++)
-	{
-		const char *digits = text.data() + at + 1;
-		unsigned char byte = 0;
+	std::ranges::replace(out, '+', ' ');
 
-		if (text[at] == '%' && at + 2 < text.size() && std::from_chars(digits, digits + 2, byte, 16).ptr == digits + 2)
-		{
-			out += static_cast<char>(byte);
-			at += 2;
-		}
-		else
-			out += text[at] == '+' ? ' ' : text[at];
-	}
-	return out;
+	const CurlText bytes(curl_easy_unescape(nullptr, out.c_str(), static_cast<int>(out.size()), &size), curl_free);
+
+	return bytes ? std::string(bytes.get(), size) : throw std::bad_alloc();
 }
 
 /* Remove and return what precedes the separator, which goes too. */
@@ -56,14 +50,9 @@ take_until(std::string_view &text, char separator)
 std::string
 percent_encoded(std::string_view text)
 {
-	std::string out;
+	const CurlText out(curl_easy_escape(nullptr, std::string(text).c_str(), static_cast<int>(text.size())), curl_free);
 
-	for (const char byte : text)
-		if ((byte > 0 && std::isalnum(byte) != 0) || byte == '-' || byte == '.' || byte == '_' || byte == '~')
-			out += byte;
-		else
-			out += fmt::format("%{:02X}", static_cast<unsigned char>(byte));
-	return out;
+	return out ? out.get() : throw std::bad_alloc();
 }
 
 std::vector<Url::Parameter>
