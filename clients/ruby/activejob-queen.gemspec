@@ -21,4 +21,5 @@ Gem::Specification.new do |spec|
   spec.add_dependency "activerecord", ">= 6.1", "< 9"
   spec.add_dependency "pg", "~> 1.3"
   spec.add_dependency "railties", ">= 6.1", "< 9"
+  spec.add_dependency "webrick", "~> 1.7"
 end

@@ -5,9 +5,10 @@ import contextvars
 import http.client
 import logging
 import os
+import select
 import socket
 import stat
-from contextlib import closing
+from contextlib import closing, suppress
 
 import psycopg
 import pytest
@@ -260,6 +261,22 @@ def test_workers_share_the_health_check_and_show_who_they_are(db, q, jobs, start
     assert (probe("/ready"), probe("/other")) == (200, 404)
     workers[1].stop()
     assert (probe("/live"), probe("/ready")) == (200, 503)
+
+
+def test_the_health_check_drops_a_request_that_is_too_long_or_never_ends(db, q, jobs, start, probe, monkeypatch):
+    reports = Reports()
+    jobs.work(q.name)(reports.put)
+    pg_queen.enqueue(db, q.name, 1)
+    start()
+    reports.next()
+    host, port = os.environ["QUEEN_HEALTH"].split(":")
+    with socket.create_connection((host, port), PATIENCE) as client, suppress(ConnectionError):
+        client.sendall(b"GET /live HTTP/1.1\r\nA: " + b"a" * 30000 + b"\r\n\r\n")
+        assert client.recv(100) == b""
+    assert probe("/live") == 200
+    monkeypatch.setattr("pg_queen._worker.health._REQUEST_TIMEOUT", 0.5)
+    with socket.create_connection((host, port), PATIENCE) as client, suppress(ConnectionError):
+        until(lambda: client.send(b"a") and select.select([client], [], [], 0.05)[0])
 
 
 def test_an_invalid_address_for_the_health_check_is_refused(q, jobs, drain, monkeypatch):

@@ -131,8 +131,9 @@ class OutageTest < QueenTest
     ENV["QUEEN_HEALTH"] = free_address
     start_worker
     eventually { health("/live") }
-    silent = Array.new(40) { TCPSocket.new(*ENV.fetch("QUEEN_HEALTH").split(":")) }
-    assert_match " 404 ", health("/\xFF")
+    silent = Array.new(120) { TCPSocket.new(*ENV.fetch("QUEEN_HEALTH").split(":")) }
+    assert_match " 400 ", health("/\xFF")
+    assert_match " 404 ", health("/")
     assert_match " 200 ", health("/live?verbose")
   ensure
     silent&.each(&:close)

@@ -23,7 +23,6 @@ require "queen/worker/declaration"
 require "queen/worker/discovery"
 require "queen/worker/extension"
 require "queen/worker/handler"
-require "queen/worker/health"
 require "queen/worker/inventory"
 require "queen/worker/lease"
 require "queen/worker/log"
@@ -53,6 +52,8 @@ module Queen
   # in the database. The thread that calls #run only starts and stops them, so that a database that does not answer
   # cannot keep the worker from ending.
   class Worker
+    autoload :Health, "queen/worker/health"
+
     include Clock
 
     Settings = Struct.new(:concurrency, :batch_size, :in_order, :burst, :time_limit, keyword_init: true)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import re
 import socket
@@ -10,7 +11,8 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias
+from http.server import BaseHTTPRequestHandler
+from typing import Any, TypeAlias
 
 from .._threads import start_thread
 from ..errors import Error
@@ -42,8 +44,47 @@ class Logins:
         return "the database refuses the worker's login" if is_lasting else None
 
 
+class _Request(io.RawIOBase):
+    """Limits the time and size of the whole request. http.server limits only those of each line."""
+
+    def __init__(self, client: socket.socket) -> None:
+        self._client, self._deadline, self._size = client, time.monotonic() + _REQUEST_TIMEOUT, 0
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        if self._size > _LONGEST_REQUEST:
+            raise ConnectionAbortedError
+        self._client.settimeout(max(self._deadline - time.monotonic(), 0.001))
+        size = self._client.recv_into(buffer)
+        self._size += size
+        return size
+
+
+class _Probe(BaseHTTPRequestHandler):
+    server: Any
+
+    def setup(self) -> None:
+        self.rfile, self.wfile = io.BufferedReader(_Request(self.request), 4096), self.request.makefile("wb")
+
+    def do_GET(self) -> None:
+        status, text = self.server.verdict(self.path.partition("?")[0])
+        body = f"{text}\n".encode(errors="replace")
+        self.send_response(status)
+        self.send_header("Content-Type", "text/plain; charset=utf-8")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body if self.command == "GET" else b"")
+
+    do_HEAD = do_GET
+
+    def log_message(self, *_: Any) -> None:
+        """Probes would fill the log."""
+
+
 class _Server:
-    """Answers for all workers of the process."""
+    """Answers for all workers of the process. An HTTPServer would spin while descriptors are short."""
 
     def __init__(self, host: str, port: int) -> None:
         both = not host and socket.has_dualstack_ipv6()
@@ -63,36 +104,22 @@ class _Server:
     def serve(self) -> None:
         while self.workers:
             try:
-                start_thread("probe", partial(self._answer, self._socket.accept()[0]))
+                start_thread("probe", partial(self._answer, *self._socket.accept()))
             except (OSError, EOFError, RuntimeError):  # closed, or out of descriptors or threads
                 if self.workers:
                     time.sleep(0.1)
 
-    def _answer(self, client: socket.socket) -> None:
+    def _answer(self, client: socket.socket, address: Any) -> None:
         with client, suppress(OSError):
-            request, deadline = b"", time.monotonic() + _REQUEST_TIMEOUT
-            while not re.search(rb"\n\r?\n", request):
-                client.settimeout(max(deadline - time.monotonic(), 0.001))
-                part = client.recv(4096)
-                if not part or len(request) > _LONGEST_REQUEST:
-                    return
-                request += part
-            status, text = self._verdict(request)
-            body = f"{text}\n".encode(errors="replace")
-            head = (
-                f"HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\n"
-                f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
-            )
-            client.sendall(head.encode() + (b"" if request.startswith(b"HEAD ") else body))
+            _Probe(client, address, self)  # type: ignore[arg-type]
 
-    def _verdict(self, request: bytes) -> tuple[str, str]:
-        asked = re.match(rb"(?:GET|HEAD) /(live|ready)[ ?]", request)
-        if not asked:
-            return "404 Not Found", "use GET /live or GET /ready"
+    def verdict(self, path: str) -> tuple[int, str]:
+        if path not in ("/live", "/ready"):
+            return 404, "use GET /live or GET /ready"
         for live, ready in list(self.workers):
-            if reason := live() or (asked[1] == b"ready" and ready()):
-                return "503 Service Unavailable", reason
-        return "200 OK", "ok"
+            if reason := live() or (path == "/ready" and ready()):
+                return 503, reason
+        return 200, "ok"
 
 
 _servers: dict[tuple[int, str], _Server] = {}

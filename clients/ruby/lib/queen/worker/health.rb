@@ -1,73 +1,58 @@
 # frozen_string_literal: true
 
+require "webrick"
+
 module Queen
   class Worker
     # Answers an orchestrator's GET /live and GET /ready at the address in QUEEN_HEALTH.
-    class Health
+    class Health < WEBrick::HTTPServer
       ADDRESS = /\A(?:(?:\[(?<host>[^\]]+)\]|(?<host>[^:]*)):)?(?<port>\d{1,5})\z/
-      STATUSES = { 200 => "OK", 404 => "Not Found", 405 => "Method Not Allowed", 503 => "Service Unavailable" }.freeze
       MOST_CLIENTS = 32
-      LONGEST_REQUEST = 8192
 
       def initialize(address, loop)
+        super(**endpoint(address), Logger: WEBrick::Log.new(nil, 0), AccessLog: [], ServerSoftware: "queen")
         @loop = loop
-        @requests = {}
-        @servers = listen(address)
-        @thread = Thread.new { serve while @servers.any? }
+        @clients = Thread::Queue.new
+        @thread = Thread.new { start }
         @thread.name = "queen-health"
-      end
-
-      def close
-        @thread.kill.join(1)
-        [*@servers, *@requests.keys].each(&:close)
-      end
-
-      private
-
-      def listen(address)
-        parts = ADDRESS.match(address.scrub)
-        unless parts && parts[:port].to_i.between?(1, 65_535)
-          raise SetupError, "QUEEN_HEALTH must be PORT or HOST:PORT, not #{address.inspect}"
-        end
-
-        Socket.tcp_server_sockets(parts[:host].presence, parts[:port].to_i)
       rescue SystemCallError, SocketError => e
         raise SetupError, "cannot listen at QUEEN_HEALTH=#{address}: #{e.message}"
       end
 
-      def serve
-        readable, = IO.select(@servers + @requests.keys)
-        readable.each { |socket| @servers.include?(socket) ? accept(socket) : read(socket) }
+      # WEBrick's own shutdown, in a process that a job has forked, would also stop the worker's server.
+      def close
+        @clients.close
+        hang_up until @clients.empty?
+        @thread.kill.join(1)
+        listeners.each(&:close)
       end
 
       # Clients that send nothing make way for new ones.
-      def accept(server)
-        @requests[server.accept_nonblock.first] = String.new
-        hang_up(@requests.keys.first) if @requests.size > MOST_CLIENTS
-      rescue SystemCallError
-        sleep 0.1
+      def run(client)
+        hang_up if (@clients << client).size > MOST_CLIENTS
+        super
       end
 
-      def read(client)
-        bytes = client.read_nonblock(LONGEST_REQUEST)
-        request = @requests.fetch(client) << bytes
-        return unless request.match?(/\n\r?\n/) || request.size >= LONGEST_REQUEST
-
-        client.write_nonblock(response(*request.split(/[ ?]/, 3).values_at(0, 1)))
-        hang_up(client)
-      rescue IOError, SystemCallError
-        hang_up(client)
+      def service(request, response)
+        status, text = %w[GET HEAD].include?(request.request_method) ? answer(request.path) : [405, "use GET"]
+        response.header.update("content-type" => "text/plain", "allow" => "GET, HEAD")
+        response.keep_alive = false
+        response.status = status
+        response.body = "#{text}\n"
       end
 
-      def hang_up(client)
-        @requests.delete(client)
-        client.close
+      private
+
+      def endpoint(address)
+        parts = ADDRESS.match(address.scrub)
+        port = parts ? parts[:port].to_i : 0
+        return { BindAddress: parts[:host].presence, Port: port } if port.between?(1, 65_535)
+
+        raise SetupError, "QUEEN_HEALTH must be PORT or HOST:PORT, not #{address.inspect}"
       end
 
-      def response(method, path)
-        status, text = %w[GET HEAD].include?(method) ? answer(path) : [405, "use GET"]
-        "HTTP/1.1 #{status} #{STATUSES.fetch(status)}\r\nContent-Type: text/plain\r\nAllow: GET, HEAD\r\n" \
-          "Content-Length: #{text.bytesize + 1}\r\nConnection: close\r\n\r\n#{"#{text}\n" unless method == 'HEAD'}"
+      def hang_up
+        @clients.pop&.close
       end
 
       def answer(path)
