@@ -240,12 +240,15 @@ Response
 response_to(MHD_Connection *connection, const char *method, Client &client, const HttpServer::Answer &answer)
 {
 	HttpRequest request = {method, client.target, {}, peer_address(client.socket), peer_user(client.socket)};
+	size_t head_bytes = client.target.size(); /* the library's own count is wrong in 0.9.72 */
 
+	MHD_get_connection_values(connection, MHD_HEADER_KIND, on_header, &request);
+	for (const auto &[name, value] : request.headers)
+		head_bytes += name.size() + value.size();
 	if (client.target.size() > most_target_bytes)
 		return {414, {}, "text/plain", "the address has more than 8 kB\n"};
-	if (MHD_get_connection_info(connection, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)->header_size > most_head_bytes)
+	if (head_bytes > most_head_bytes)
 		return {431, {}, "text/plain", "the headers have more than 32 kB\n"};
-	MHD_get_connection_values(connection, MHD_HEADER_KIND, on_header, &request);
 	request.body = [&](size_t most_bytes) { return body_of(client, request, most_bytes); };
 	return answer(request);
 }
