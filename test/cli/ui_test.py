@@ -147,7 +147,7 @@ def too_large(db):
         visitor = site.visitor()
         head = f"Host: 127.0.0.1:{site.port}\r\nOrigin: {site.origin}\r\nCookie: {visitor.cookie}\r\n"
         for request, status in ((f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: {2**24 + 1}\r\n\r\n", 413),
-                                (f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: {2**62}\r\n\r\n", 413),
+                                (f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: {2**64}\r\n\r\n", 413),
                                 (f"POST /login HTTP/1.1\r\n{head}Content-Length: 9000\r\n\r\n", 413),
                                 (f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: -1\r\n\r\n", 400),
                                 (f"POST {PAUSE} HTTP/1.1\r\n{head}Transfer-Encoding: chunked\r\n\r\n", 411),
@@ -157,7 +157,6 @@ def too_large(db):
                                 (f"GET / HTTP/1.1\r\n{head}" + "A: b\r\n" * 10000 + "\r\n", 431)):
             answer = raw(site, request.encode())
             equal((answer.status, answer.text != ""), (status, True))
-        assert raw(site, f"POST {PAUSE} HTTP/1.1\r\n{head}Content-Length: {2**64}\r\n\r\n".encode()).status in (400, 413)
         # a browser reads the answer only when it has sent everything
         equal(site.stranger().post("/login", {"token": "a" * 2**24}).status, 413)
         form = visitor.form(PAUSE)

@@ -254,7 +254,7 @@ response_to(MHD_Connection *connection, const char *method, Client &client, cons
 }
 
 MHD_Result
-send_response(MHD_Connection *connection, Client &client, Response response)
+send_response(MHD_Connection *connection, std::string_view method, Client &client, Response response)
 {
 	std::multimap<std::string, std::string> headers(response.headers.begin(), response.headers.end());
 	const std::unique_ptr<MHD_Response, decltype(&MHD_destroy_response)> out(
@@ -272,6 +272,9 @@ send_response(MHD_Connection *connection, Client &client, Response response)
 	for (const auto &[name, value] : headers)
 		if (!out || MHD_add_response_header(out.get(), name.c_str(), value.c_str()) == MHD_NO)
 			throw Error("could not send the header " + name);
+	/* without chunks, because 0.9.75 would send the last one although HEAD has no body */
+	if (method == "HEAD")
+		MHD_set_response_options(out.get(), MHD_RF_HTTP_VERSION_1_0_ONLY, MHD_RO_END);
 	client.expect_within(write_time);
 	return MHD_queue_response(connection, response.status, out.get());
 }
@@ -301,7 +304,7 @@ on_request(void *answer, MHD_Connection *connection, const char *, const char *m
 			return MHD_YES;
 		}
 		client.keep_waiting();
-		return send_response(connection, client,
+		return send_response(connection, method, client,
 							 response_to(connection, method, client, *static_cast<HttpServer::Answer *>(answer)));
 	}
 	catch (const BodyPending &)
