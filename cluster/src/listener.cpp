@@ -58,12 +58,6 @@ number_of(const Link *link)
 	return (int) (link - links);
 }
 
-uint32
-hash_of(const char *string)
-{
-	return hash_bytes((const unsigned char *) string, (int) strlen(string)) | 1;
-}
-
 /* Not before the sessions know that the node is silent, which ends their calls. */
 bool
 is_hanging(const Link *link)
@@ -93,9 +87,9 @@ stop_connecting(Link *link)
 void
 report(Link *link, const char *reason)
 {
-	if (link->failure == hash_of(reason))
+	if (link->failure == string_hash(reason))
 		return;
-	link->failure = hash_of(reason);
+	link->failure = string_hash(reason);
 	news_publish_failure(number_of(link), reason);
 	ereport(LOG, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("could not listen to node %d", number_of(link)),
 				  errdetail_internal("%s", reason)));
@@ -231,7 +225,7 @@ refresh_links()
 		const uint8 node = DatumGetUInt8(SPI_getbinval(row, SPI_tuptable->tupdesc, 1, &isnull));
 
 		conninfos[node] = SPI_getvalue(row, SPI_tuptable->tupdesc, 2);
-		hashes[node] = connection_hash(SPI_getvalue(row, SPI_tuptable->tupdesc, 3));
+		hashes[node] = string_hash(SPI_getvalue(row, SPI_tuptable->tupdesc, 3));
 	}
 	for (int node = 0; node < max_nodes; node++)
 	{
@@ -288,7 +282,7 @@ read_news(Link *link, const char *mark, const char *total, const char *hex)
 {
 	BoardDigest digest;
 
-	link->mark = mark[0] != '\0' ? hash_of(mark) : 0;
+	link->mark = mark[0] != '\0' ? string_hash(mark) : 0;
 	link->board_total = strtoll(total, nullptr, 10);
 	if (strlen(hex) == 2 * sizeof(digest))
 	{
@@ -307,7 +301,7 @@ read_ping(Link *link, const PGresult *result)
 		note_answer(link);
 	else
 		strlcpy(link->news.obstacle, column(0), sizeof(link->news.obstacle));
-	link->cluster = hash_of(column(2));
+	link->cluster = string_hash(column(2));
 	memset(link->epochs, 0, sizeof(link->epochs));
 	for (char *rest = column(1); *rest == ' ';)
 	{

@@ -52,12 +52,6 @@ entry_of(const NodeCall &call)
 	return entry;
 }
 
-int64
-hash_of(const char *message)
-{
-	return hash_bytes((const unsigned char *) message, (int) strlen(message));
-}
-
 void
 add_row(CallResult *result)
 {
@@ -303,7 +297,7 @@ node_call(const NodeCall &call, CallResult *result)
 	if (error != nullptr && error->sqlerrcode == errcode_refusal)
 	{
 		error->sqlerrcode = ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE;
-		remember(Topic::refusal, 0, hash_of(error->message));
+		remember(Topic::refusal, 0, string_hash(error->message));
 	}
 	if (error != nullptr)
 		return error;
@@ -318,7 +312,7 @@ bool
 is_refusal(const char *message)
 {
 	/* the proxy raises the first itself, on its way to any node */
-	return strcmp(message, "queen.tenant is not set") == 0 || recall(Topic::refusal, 0, -1) == hash_of(message);
+	return strcmp(message, "queen.tenant is not set") == 0 || recall(Topic::refusal, 0, -1) == string_hash(message);
 }
 
 QUEEN_FUNCTION(queen_cluster_is_refusal)

@@ -52,7 +52,7 @@ read_nodes()
 		const uint8 node = DatumGetUInt8(slot->tts_values[0]);
 
 		fresh.strings[node] = MemoryContextStrdup(strings_memory, TextDatumGetCString(slot->tts_values[1]));
-		fresh.connections[node] = connection_hash(fresh.strings[node]);
+		fresh.connections[node] = string_hash(fresh.strings[node]);
 	}
 	table_endscan(scan);
 	ExecDropSingleTupleTableSlot(slot);
@@ -109,7 +109,7 @@ node_list()
 }
 
 uint32
-connection_hash(const char *connection)
+string_hash(const char *connection)
 {
 	return hash_bytes((const unsigned char *) connection, (int) strlen(connection)) | 1;
 }

@@ -15,7 +15,7 @@ struct NodeList
 {
 	int count;
 	uint8 numbers[max_nodes];		/* ascending */
-	uint32 connections[max_nodes];	/* by number: connection_hash, or 0 if there is no such node */
+	uint32 connections[max_nodes];	/* by number: string_hash, or 0 if there is no such node */
 	const char *strings[max_nodes]; /* by number: the connection itself */
 	int64 query_timeout_ms;			/* of the foreign server; 0 for none */
 };
@@ -41,7 +41,7 @@ descriptor_limit()
 }
 
 /* Never 0. Never raises. */
-uint32 connection_hash(const char *connection);
+uint32 string_hash(const char *connection);
 
 } // namespace queen::cluster
 

@@ -22,7 +22,7 @@ constexpr char skipped_host[] = "(skipped by queen_cluster)";
 
 struct KnownRoute
 {
-	uint32 connection; /* the connection_hash that the rest is about */
+	uint32 connection; /* the string_hash that the rest is about */
 	MemoryContext memory;
 	Hosts hosts;
 	Route route;

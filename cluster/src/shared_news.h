@@ -15,7 +15,7 @@ namespace queen::cluster
 
 struct NodeNews
 {
-	uint32 connection; /* the connection_hash of the server that this is about */
+	uint32 connection; /* the string_hash of the server that this is about */
 	bool is_watched;   /* the listener is connected */
 	bool is_silent;	   /* it has not answered for queen_cluster.node_timeout */
 	bool is_refused;   /* it answers, but keeps refusing the listener */

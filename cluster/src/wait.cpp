@@ -4,6 +4,7 @@
  * Raises. The procedures commit after each look, and sleep without a snapshot or a lock. Runs in backends.
  */
 #include "hints.h"
+#include "quiet.h"
 #include "server/calls/errors.h"
 #include "server/clock.h"
 #include "server/processes/client.h"
@@ -17,53 +18,20 @@ namespace queen::cluster
 namespace
 {
 
-/* queue, consumer_group, partition, and the node that has sent a hint; or queues and consumer_groups; or those of a job */
-struct QueryArguments
+/* A procedure has no snapshot after its commit, and a wait may last a day, so what step allocates is freed. */
+template <typename Step>
+bool
+run_step(Step step)
 {
-	int count;
-	Oid types[4];
-	Datum values[4];
-	char nulls[4];
-};
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "queen_cluster wait", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
 
-char
-null_flag(FunctionCallInfo fcinfo, int argno)
-{
-	return PG_ARGISNULL(argno) ? 'n' : ' ';
-}
+	PushActiveSnapshot(GetTransactionSnapshot());
+	const bool result = step();
 
-/* Leaves the rows in SPI_tuptable. The plan is kept for the session. */
-void
-run(SPIPlanPtr *plan, const char *query, QueryArguments *arguments)
-{
-	if (*plan == nullptr)
-	{
-		SPIPlanPtr prepared = SPI_prepare(query, arguments->count, arguments->types);
-
-		(void) SPI_keepplan(prepared);
-		*plan = prepared;
-	}
-	if (SPI_execute_plan(*plan, arguments->values, arguments->nulls, false, 0) != SPI_OK_SELECT)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not execute \"%s\"", query)));
-}
-
-Datum
-cell(uint64 row, int column)
-{
-	bool isnull;
-
-	return SPI_getbinval(SPI_tuptable->vals[row], SPI_tuptable->tupdesc, column, &isnull);
-}
-
-/* The result of a query, which is passed by value. */
-Datum
-ask(SPIPlanPtr *plan, const char *query, QueryArguments *arguments)
-{
-	Datum result;
-
-	run(plan, query, arguments);
-	result = cell(0, 1);
-	SPI_freetuptable(SPI_tuptable);
+	PopActiveSnapshot();
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
 	return result;
 }
 
@@ -123,23 +91,6 @@ sleep_for_news(const WatchList &list, uint32 seen, long ms, bool is_watched)
 	}
 }
 
-/* A procedure has no snapshot after its commit, and a wait may last a day. */
-bool
-renew_watch(const WatchList &list)
-{
-	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "queen_cluster watch", ALLOCSET_DEFAULT_SIZES);
-	MemoryContext caller = MemoryContextSwitchTo(scratch);
-
-	PushActiveSnapshot(GetTransactionSnapshot());
-
-	const bool is_idle = watch_renew(list);
-
-	PopActiveSnapshot();
-	MemoryContextSwitchTo(caller);
-	MemoryContextDelete(scratch);
-	return is_idle;
-}
-
 /* Call look, with the node that has sent a hint or -1, until it returns true. A consumer that is rarely idle needs no watch. */
 template <typename Look>
 bool
@@ -153,7 +104,7 @@ wait_until(TimestampTz deadline, bool commit, const WatchList &list, Look look)
 	/* a short wait would end before the next ping could bring news */
 	for (bool is_watched = left() > ping_interval_ms && watch_time_left(list) > 0;;)
 	{
-		if (!is_watched && look(hinted))
+		if (!is_watched && run_step([&] { return look(hinted); }))
 			return true;
 		if (left() == 0)
 			return false;
@@ -170,7 +121,8 @@ wait_until(TimestampTz deadline, bool commit, const WatchList &list, Look look)
 		if (commit)
 			transaction_clock_start();
 		seen = hints_of(list);
-		is_watched = seen == before && (is_watched || ms > ping_interval_ms) && renew_watch(list);
+		is_watched =
+			seen == before && (is_watched || ms > ping_interval_ms) && run_step([&] { return watch_renew(list); });
 	}
 }
 
@@ -187,18 +139,13 @@ array_of(NullableDatum name)
 bool
 wait_for_work(FunctionCallInfo fcinfo, bool commit)
 {
-	static constinit SPIPlanPtr channel_plan = nullptr;
-	static constinit SPIPlanPtr look_plan = nullptr;
-	QueryArguments arguments = {4,
-								{TEXTOID, TEXTOID, TEXTOID, INT4OID},
-								{PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(3), Int32GetDatum(-1)},
-								{null_flag(fcinfo, 0), null_flag(fcinfo, 1), null_flag(fcinfo, 3), ' '}};
+	const NullableDatum *args = fcinfo->args;
 	const TimestampTz deadline = begin_wait(fcinfo, commit);
-	const int channel = DatumGetInt32(ask(&channel_plan, "SELECT queen_proxy.hint_channel($1)", &arguments));
-	const WatchList list = {array_of(fcinfo->args[0]), array_of(fcinfo->args[1]), fcinfo->args[3], {&channel, 1}};
+	const int channel = hint_channel_of(args[0]);
+	const WatchList list = {array_of(args[0]), array_of(args[1]), args[3], {&channel, 1}};
 	const bool ready = wait_until(deadline, commit, list, [&](int hinted) {
-		arguments.values[3] = Int32GetDatum(hinted);
-		return DatumGetBool(ask(&look_plan, "SELECT queen_proxy.any_has_work($1, $2, $3, $4)", &arguments));
+		return DatumGetBool(
+			proxy_function_call("any_has_work", {args[0], args[1], args[3], given(Int32GetDatum(hinted))}).value);
 	});
 
 	SPI_finish();
@@ -210,34 +157,33 @@ wait_for_work(FunctionCallInfo fcinfo, bool commit)
 bool
 wait_for_any(FunctionCallInfo fcinfo, bool commit, Datum *results)
 {
-	static constinit SPIPlanPtr channel_plan = nullptr;
-	static constinit SPIPlanPtr look_plan = nullptr;
-	QueryArguments arguments = {2,
-								{TEXTARRAYOID, TEXTARRAYOID},
-								{PG_GETARG_DATUM(0), PG_GETARG_DATUM(1)},
-								{null_flag(fcinfo, 0), null_flag(fcinfo, 1)}};
-
 	results[0] = results[1] = PointerGetDatum(construct_empty_array(TEXTOID));
 
 	const TimestampTz deadline = begin_wait(fcinfo, commit);
 	int channels[core::hint_channels];
+	bool is_listed[core::hint_channels] = {};
 	size_t count = 0;
+	ArrayIterator each =
+		array_create_iterator(DatumGetArrayTypeP(PG_ARGISNULL(0) ? results[0] : PG_GETARG_DATUM(0)), 0, nullptr);
 
-	run(&channel_plan, "SELECT DISTINCT queen_proxy.hint_channel(q) FROM pg_catalog.unnest($1) q", &arguments);
-	for (; count < Min(SPI_processed, lengthof(channels)); count++)
-		channels[count] = DatumGetInt32(cell(count, 1));
-	SPI_freetuptable(SPI_tuptable);
+	for (NullableDatum queue; array_iterate(each, &queue.value, &queue.isnull);)
+		if (const int channel = hint_channel_of(queue); !is_listed[channel])
+		{
+			is_listed[channel] = true;
+			channels[count++] = channel;
+		}
 
 	const WatchList list = {fcinfo->args[0], fcinfo->args[1], null_datum, {channels, count}};
 	const bool ready = wait_until(deadline, commit, list, [&](int) {
-		run(&look_plan, "SELECT * FROM queen_proxy.list_ready($1, $2)", &arguments);
+		HeapTupleHeader row =
+			DatumGetHeapTupleHeader(proxy_function_call("list_ready", {list.queues, list.groups}).value);
+		bool isnull;
 
-		const bool has_any = ARR_NDIM(DatumGetArrayTypeP(cell(0, 1))) > 0;
-
-		for (int i = 0; has_any && i < 2; i++)
-			results[i] = SPI_datumTransfer(cell(0, i + 1), false, -1);
-		SPI_freetuptable(SPI_tuptable);
-		return has_any;
+		if (ARR_NDIM(DatumGetArrayTypeP(GetAttributeByNum(row, 1, &isnull))) == 0)
+			return false;
+		for (AttrNumber i = 0; i < 2; i++)
+			results[i] = SPI_datumTransfer(GetAttributeByNum(row, (AttrNumber) (i + 1), &isnull), false, -1);
+		return true;
 	});
 
 	SPI_finish();
@@ -316,34 +262,30 @@ queen_cluster_wait_job(PG_FUNCTION_ARGS)
 {
 	constexpr long first_nap_ms = 10;
 	constexpr int columns = 3;
-	static constinit SPIPlanPtr plan = nullptr;
 	TupleDesc desc = begin_procedure(fcinfo, "wait_job");
-	QueryArguments arguments = {3,
-								{TEXTOID, UUIDOID, JSONBOID},
-								{PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(3)},
-								{null_flag(fcinfo, 0), null_flag(fcinfo, 1), null_flag(fcinfo, 3)}};
 	const TimestampTz deadline = begin_wait(fcinfo, true);
-	Datum values[columns + 1];
-	bool nulls[columns + 1];
+	HeapTuple answer = nullptr;
+	const auto look = [&] {
+		HeapTupleHeader row = DatumGetHeapTupleHeader(
+			proxy_function_call("look_at_job", {fcinfo->args[0], fcinfo->args[1], fcinfo->args[3]}).value);
+		Datum values[columns + 1];
+		bool nulls[columns + 1];
+
+		for (AttrNumber i = 0; i <= columns; i++)
+			values[i] = GetAttributeByNum(row, (AttrNumber) (i + 1), &nulls[i]);
+		if (DatumGetBool(values[columns]) || GetCurrentTimestamp() >= deadline)
+			answer = SPI_copytuple(heap_form_tuple(desc, values, nulls));
+		return answer != nullptr;
+	};
 
 	/* the end of a job sends no hint */
-	for (long nap = first_nap_ms;; nap = Min(nap + nap / 2, poll_interval_ms()))
+	for (long nap = first_nap_ms; !run_step(look); nap = Min(nap + nap / 2, poll_interval_ms()))
 	{
-		run(&plan, "SELECT * FROM queen_proxy.look_at_job($1, $2, $3)", &arguments);
-		heap_deform_tuple(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, values, nulls);
-
-		const long left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline);
-
-		if (DatumGetBool(values[columns]) || left == 0)
-			break;
-		SPI_freetuptable(SPI_tuptable);
 		SPI_commit();
 		transaction_clock_stop();
-		client_sleep(Min(nap, left), PG_WAIT_EXTENSION);
+		client_sleep(Min(nap, TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline)), PG_WAIT_EXTENSION);
 		transaction_clock_start();
 	}
-
-	HeapTuple answer = SPI_copytuple(heap_form_tuple(desc, values, nulls));
 
 	SPI_finish();
 	return HeapTupleGetDatum(answer);
