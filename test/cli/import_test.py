@@ -88,6 +88,11 @@ def no_half_file(database):
             contains(done.stderr.decode(), "could not write file", "File too large")
             equal(os.listdir(directory), [name])
             equal(os.path.getsize(f"{directory}/{name}"), len("earlier"))
+    with tempfile.TemporaryDirectory() as directory:
+        done = subprocess.run([os.environ["QUEEN_PROGRAM"], "export", "q", "-o", f"{directory}/q.xz"],
+                              env=database.environment | {"PATH": directory}, capture_output=True, timeout=PATIENCE)
+        equal((done.returncode, os.listdir(directory)), (1, []))
+        contains(done.stderr.decode(), "could not start xz")
     with open("/dev/full", "w") as full:
         done = subprocess.run(["queen", "export", "q"], stdout=full, stderr=subprocess.PIPE, env=database.environment)
     equal(done.returncode, 1)

@@ -3,14 +3,16 @@
  */
 #include "transfer/output_file.h"
 
-#include <archive.h>
-#include <archive_entry.h>
 #include <fcntl.h>
+#include <spawn.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
+#include <csignal>
 #include <cstdlib>
 #include <cstring>
+#include <fmt/format.h>
 #include <utility>
 
 #include "base/error.h"
@@ -25,14 +27,8 @@ namespace
 constexpr struct
 {
 	const char *suffix;
-	const char *filter;
+	const char *program;
 } packings[] = {{".gz", "gzip"}, {".zst", "zstd"}, {".xz", "xz"}, {".bz2", "bzip2"}};
-
-std::string
-directory_of(const std::string &path)
-{
-	return path.substr(0, path.rfind('/') + 1);
-}
 
 mode_t
 mode_of_new_files()
@@ -72,8 +68,8 @@ OutputFile::open()
 
 	if (exists && !S_ISREG(old.st_mode))
 	{
-		descriptor_ = ::open(name_.c_str(), O_WRONLY | O_CLOEXEC);
-		if (descriptor_ < 0)
+		file_.reset(::open(name_.c_str(), O_WRONLY | O_CLOEXEC));
+		if (file_.get() < 0)
 			fail("open", errno);
 		return;
 	}
@@ -81,38 +77,55 @@ OutputFile::open()
 	if (exists && access(name_.c_str(), W_OK) != 0)
 		fail("open", errno);
 
-	const std::unique_ptr<char, void (*)(void *)> resolved(realpath(name_.c_str(), nullptr), std::free);
+	target_ = exists ? std::filesystem::canonical(name_) : std::filesystem::absolute(name_);
 
-	target_ = resolved ? resolved.get() : name_;
+	std::string temporary = target_.parent_path() / ".queen-export-XXXXXX";
 
-	std::string temporary = directory_of(target_) + ".queen-export-XXXXXX";
-
-	descriptor_ = mkostemp(temporary.data(), O_CLOEXEC);
-	if (descriptor_ < 0)
+	file_.reset(mkostemp(temporary.data(), O_CLOEXEC));
+	if (file_.get() < 0)
 		fail("create", errno);
 	temporary_ = temporary;
 	/* not all file systems have modes */
-	fchmod(descriptor_, exists ? old.st_mode & 0777 : mode_of_new_files());
+	fchmod(file_.get(), exists ? old.st_mode & 0777 : mode_of_new_files());
 }
 
 void
 OutputFile::begin_packing()
 {
-	for (const auto &packing : packings)
-		if (name_.ends_with(packing.suffix))
-		{
-			const std::unique_ptr<archive_entry, void (*)(archive_entry *)> entry(archive_entry_new(),
-																				  archive_entry_free);
+	const auto packing = std::ranges::find_if(packings, [&](const auto &one) { return name_.ends_with(one.suffix); });
+	posix_spawn_file_actions_t actions;
+	int ends[2];
 
-			archive_ = archive_write_new();
-			archive_entry_set_filetype(entry.get(), AE_IFREG);
-			if (archive_write_add_filter_by_name(archive_, packing.filter) < ARCHIVE_WARN ||
-				archive_write_set_format_raw(archive_) != ARCHIVE_OK ||
-				archive_write_set_bytes_in_last_block(archive_, 1) != ARCHIVE_OK ||
-				archive_write_open_fd(archive_, descriptor_) != ARCHIVE_OK ||
-				archive_write_header(archive_, entry.get()) != ARCHIVE_OK)
-				fail("pack", archive_errno(archive_));
-		}
+	if (packing == std::end(packings))
+		return;
+	checked(pipe2(ends, O_CLOEXEC), "could not create a pipe");
+	pipe_.reset(ends[1]);
+
+	const Descriptor reader(ends[0]);
+	const char *const words[] = {packing->program, "-c", nullptr};
+
+	/* if the caller ignores it, no exit status is kept */
+	std::signal(SIGCHLD, SIG_DFL);
+	posix_spawn_file_actions_init(&actions);
+	posix_spawn_file_actions_adddup2(&actions, reader.get(), STDIN_FILENO);
+	posix_spawn_file_actions_adddup2(&actions, file_.get(), STDOUT_FILENO);
+	const int error = posix_spawnp(&packer_, packing->program, &actions, nullptr, const_cast<char **>(words), environ);
+
+	posix_spawn_file_actions_destroy(&actions);
+	if (error != 0)
+		throw Error(fmt::format("could not start {}: {}", packing->program, std::strerror(error)),
+					"Install it, or choose another ending for the file.");
+}
+
+/* Waits for the packer, if there is one. Returns false if it has failed. */
+bool
+OutputFile::end_packing()
+{
+	const pid_t packer = std::exchange(packer_, 0);
+	int status = 0;
+
+	pipe_.reset();
+	return packer == 0 || (TEMP_FAILURE_RETRY(waitpid(packer, &status, 0)) == packer && status == 0);
 }
 
 void
@@ -120,48 +133,38 @@ OutputFile::write(std::string_view bytes)
 {
 	while (!bytes.empty())
 	{
-		const ssize_t written = archive_ != nullptr ? archive_write_data(archive_, bytes.data(), bytes.size())
-													: ::write(descriptor_, bytes.data(), bytes.size());
+		const ssize_t written = ::write((packer_ != 0 ? pipe_ : file_).get(), bytes.data(), bytes.size());
 
+		check_for_stop();
 		if (written >= 0)
 			bytes.remove_prefix(written);
-		else if (archive_ != nullptr || errno != EINTR)
-			fail("write", archive_ != nullptr ? archive_errno(archive_) : errno);
-		check_for_stop();
+		else if (errno != EINTR)
+			fail("write", errno);
 	}
 }
 
 void
 OutputFile::finish()
 {
-	if (archive_ != nullptr && archive_write_close(archive_) != ARCHIVE_OK)
-		fail("write", archive_errno(archive_));
-	/* some file systems report a full disk only now */
-	if ((!temporary_.empty() && fsync(descriptor_) != 0) || close(std::exchange(descriptor_, -1)) != 0)
-		fail("write", errno);
+	if (!end_packing())
+		fail("write", EPIPE);
 	if (temporary_.empty())
 		return;
+	/* some file systems report a full disk only now */
+	if (fsync(file_.get()) != 0)
+		fail("write", errno);
 	if (rename(temporary_.c_str(), target_.c_str()) != 0)
 		fail("create", errno);
 	temporary_.clear();
 
 	/* the queue may be dropped next, so the name must survive a crash, too */
-	const int directory = ::open((directory_of(target_) + ".").c_str(), O_RDONLY | O_CLOEXEC);
-
-	if (directory >= 0)
-	{
-		fsync(directory);
-		close(directory);
-	}
+	fsync(Descriptor(::open(target_.parent_path().c_str(), O_RDONLY | O_CLOEXEC)).get());
 }
 
 void
 OutputFile::discard()
 {
-	if (archive_ != nullptr)
-		archive_write_free(archive_);
-	if (descriptor_ >= 0)
-		close(descriptor_);
+	end_packing();
 	if (!temporary_.empty())
 		unlink(temporary_.c_str());
 }
@@ -169,8 +172,9 @@ OutputFile::discard()
 void
 OutputFile::fail(const char *action, int error) const
 {
-	throw Error(std::string("could not ") + action + " file \"" + name_ +
-				"\": " + std::strerror(error > 0 ? error : EIO));
+	const char *cause = error == EPIPE ? "the program that reads or packs it has failed" : std::strerror(error);
+
+	throw Error(fmt::format("could not {} file \"{}\": {}", action, name_, cause));
 }
 
 } // namespace queen::cli

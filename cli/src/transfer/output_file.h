@@ -4,16 +4,16 @@
 #ifndef QUEEN_CLI_TRANSFER_OUTPUT_FILE_H
 #define QUEEN_CLI_TRANSFER_OUTPUT_FILE_H
 
-#include <memory>
+#include <filesystem>
 #include <string>
 #include <string_view>
 
-struct archive;
+#include "worker/system.h"
 
 namespace queen::cli
 {
 
-/* A name that ends in .gz, .zst, .xz or .bz2 is packed. A device or a named pipe is written in place. Throws Error. */
+/* A name that ends in .gz, .zst, .xz or .bz2 is piped through its program. A device or a named pipe is written in place. Throws Error. */
 class OutputFile
 {
   public:
@@ -30,14 +30,16 @@ class OutputFile
   private:
 	void open();
 	void begin_packing();
+	bool end_packing();
 	void discard();
 	[[noreturn]] void fail(const char *action, int error) const;
 
 	std::string name_;
-	std::string target_;	/* the name with its links resolved */
-	std::string temporary_; /* empty if it is written in place */
-	int descriptor_ = -1;
-	archive *archive_ = nullptr;
+	std::filesystem::path target_; /* the name with its links resolved */
+	std::string temporary_;		   /* empty if it is written in place */
+	Descriptor file_;
+	Descriptor pipe_; /* to the packer */
+	pid_t packer_ = 0;
 };
 
 } // namespace queen::cli
