@@ -65,20 +65,28 @@ definitions()
 		{"retry-blocked", plan_retry_blocked, "admin", "retry_blocked", {"group", "partition"}},
 		{"seek", plan_seek, "admin", "seek", {"group", "partition", "to", "time", "offset", "allow_gap"}},
 		{"move-group", plan_move_group, "admin", "seek", {"group", "position", "allow_gap"}},
-		{"dismiss", plan_dismiss, "admin", "dismiss_problem", {"code", "group", "subject", "problem", "as_seen"}},
-		{"restore", plan_restore, "admin", "dismiss_problem", {"code", "group", "subject", "problem", "as_seen"}},
+		{"dismiss",
+		 plan_dismiss_or_restore,
+		 "admin",
+		 "dismiss_problem",
+		 {"code", "group", "subject", "problem", "as_seen"}},
+		{"restore",
+		 plan_dismiss_or_restore,
+		 "admin",
+		 "dismiss_problem",
+		 {"code", "group", "subject", "problem", "as_seen"}},
 		{"purge", plan_purge, "admin", "purge_queue", {}},
 		{"drop", plan_drop, "admin", "drop_queue", {}},
-		{"pause", plan_pause, "admin", "pause", {"group"}},
-		{"resume", plan_resume, "admin", "resume", {"group"}},
+		{"pause", plan_pause_or_resume, "admin", "pause", {"group"}},
+		{"resume", plan_pause_or_resume, "admin", "resume", {"group"}},
 		{"configure", plan_configure, "admin", "configure", {"option", "value", "options"}},
 		{"create-queue", plan_create_queue, "admin", "create_queue", {"kind", "options"}},
 		{"limit", plan_limit, "admin", "configure_key", {"key", "max_in_flight", "rate_limit", "rate_interval"}},
 		{"run-timer", plan_run_timer, "admin", "schedule", {"timer"}},
 		{"cancel-timer", plan_cancel_timer, "producer", "cancel", {"timer"}},
 		{"run-cron", plan_run_cron, "admin", "run_job", {"timer", "id"}},
-		{"pause-cron", plan_pause_cron, "producer", "pause_cron", {"timer"}},
-		{"resume-cron", plan_resume_cron, "producer", "resume_cron", {"timer"}},
+		{"pause-cron", plan_pause_or_resume_cron, "producer", "pause_cron", {"timer"}},
+		{"resume-cron", plan_pause_or_resume_cron, "producer", "resume_cron", {"timer"}},
 		{"remove-cron", plan_remove_cron, "producer", "unschedule_cron", {"timer"}},
 	};
 
@@ -228,7 +236,7 @@ preview_action(Connection &connection, const std::string &name, ActionParameters
 	if (is_confirmed)
 		parameters["as_of"] = connection.run(Statement("SELECT clock_timestamp()")).value().text();
 
-	Plan plan(connection, std::move(parameters), patience);
+	Plan plan(connection, name, std::move(parameters), patience);
 
 	needing_right(definition.right, [&] { fill(plan, definition); });
 	if (is_confirmed)
@@ -241,13 +249,13 @@ run_action(Connection &connection, const std::string &name, const ActionParamete
 		   std::chrono::milliseconds patience)
 {
 	const Definition &definition = definition_for(name, parameters);
-	Plan plan(connection, parameters, std::nullopt);
+	Plan plan(connection, name, parameters, std::nullopt);
 	Outcome outcome;
 
 	needing_right(definition.right, [&] {
 		if (parameters.contains("stakes"))
 		{
-			Plan now(connection, parameters, patience);
+			Plan now(connection, name, parameters, patience);
 
 			fill(now, definition);
 			check_stakes(now);

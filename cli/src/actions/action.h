@@ -109,7 +109,7 @@ class MoreAtStake : public Error
 const char *function_for_action(const std::string &name, bool by_id);
 
 /* The ids of a list, which commas or spaces separate; each is there once, in lower case. Throws if there is none. */
-std::vector<std::string> ids_in(std::string list);
+std::vector<std::string> ids_in(std::string_view list);
 
 using queries::needing_right;
 

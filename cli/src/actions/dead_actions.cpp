@@ -59,10 +59,10 @@ find_letters(Plan &plan)
 	if (std::ssize(ids) > max_ids)
 		throw UsageError("too many ids: " + std::to_string(ids.size()), "Select more than 100,000 by a filter.");
 
-	const Result rows = plan.connection.run(
-		Statement("SELECT dead_id, message_id")
-			.sql(ids.size() == 1 ? Sql(", consumer_group, partition, error, message, payload ") : Sql(" "))
-			.append(dead_letters_by_id(plan.queue, ids)));
+	const Result rows =
+		plan.connection.run("SELECT dead_id, message_id$1 $2",
+							ids.size() == 1 ? Sql(", consumer_group, partition, error, message, payload") : Sql(""),
+							dead_letters_by_id(plan.queue, ids));
 	std::set<std::string_view> found;
 	Letters letters;
 
@@ -85,9 +85,9 @@ find_letters(Plan &plan)
 	plan.touch(rows.size(), letter);
 	if (rows.size() > 1)
 		plan.take_sample([&](std::int64_t max_rows) {
-			return Statement("SELECT *, 'dead' AS state ")
-				.append(
-					dead_letters_by_id(plan.queue, {letters.dead_ids.begin(), letters.dead_ids.begin() + max_rows}));
+			return Statement(
+				"SELECT *, 'dead' AS state $1",
+				dead_letters_by_id(plan.queue, {letters.dead_ids.begin(), letters.dead_ids.begin() + max_rows}));
 		});
 	return letters;
 }
@@ -96,17 +96,16 @@ find_letters(Plan &plan)
 void
 count_and_bound(Plan &plan)
 {
-	Statement now("SELECT to_json(least(clock_timestamp(), ");
+	const std::string before = plan.optional("before").value_or("infinity");
 
-	now.value(plan.optional("before").value_or("infinity")).sql(")) #>> '{}'");
-	plan.parameters["before"] = plan.connection.run(now).value().text();
+	plan.parameters["before"] =
+		plan.connection.run("SELECT to_json(least(clock_timestamp(), $1)) #>> '{}'", before).value().text();
 
 	const DeadSelection selection(plan.queue, plan.parameters);
 	const std::optional<std::int64_t> most = plan.number("max_rows");
 	const auto count_up_to = [&](std::int64_t examined) {
-		return plan.look(Statement("SELECT sum(count), bool_or(count IS NULL) FROM (")
-							 .append(selection.causes(plan.connection, 1, examined))
-							 .sql(") c"));
+		return plan.look(Statement("SELECT sum(count), bool_or(count IS NULL) FROM ($1) c",
+								   selection.causes(plan.connection, 1, examined)));
 	};
 	std::optional<Result> found = count_up_to(INT32_MAX);
 
@@ -147,7 +146,7 @@ select_letters(Plan &plan)
 	const std::optional<std::int64_t> most = plan.number("max_rows");
 
 	plan.take_sample([&](std::int64_t max_rows) {
-		return Statement("SELECT *, 'dead' AS state ").append(selection.page(plan.connection, {}, max_rows));
+		return Statement("SELECT *, 'dead' AS state $1", selection.page(plan.connection, {}, max_rows));
 	});
 	return most ? selection.arguments(plan.connection).named("max_rows", *most) : selection.arguments(plan.connection);
 }
@@ -156,12 +155,12 @@ select_letters(Plan &plan)
 Statement
 run_dead_jobs(const Plan &plan, const std::vector<std::string> &ids, const OptionalText &delay)
 {
-	Statement run = Statement("SELECT queen.run_job(queue, message_id").named("delay", delay).sql(") FROM ");
+	Statement run = Statement("SELECT queen.run_job(queue, message_id, delay => $1) FROM ", delay);
 
 	if (ids.size() == 1)
-		run.sql("queen.get_job(").value(plan.queue).sql(", ").value(ids[0]);
+		run.sql("queen.get_job($1, $2", plan.queue, ids[0]);
 	else
-		run.sql("unnest(").array(ids).sql("::uuid[]) id, queen.get_job(").value(plan.queue).sql(", id");
+		run.sql("unnest($1::uuid[]) id, queen.get_job($2, id", ids, plan.queue);
 	return run.sql(") WHERE state = 'dead'");
 }
 
@@ -207,13 +206,8 @@ forget_first(Plan &plan, Sql conjunction, const Statement &jobs)
 							   "even those that made up for its failure.",
 							   in_quotes(step));
 	plan.statement.sql(conjunction)
-		.sql(" 0 < (SELECT sum(queen.forget_failure(")
-		.value(plan.queue)
-		.sql(", message_id, ")
-		.value(step)
-		.sql(")) ")
-		.append(jobs)
-		.sql(" WHERE message_id IS NOT NULL)");
+		.sql(" 0 < (SELECT sum(queen.forget_failure($1, message_id, $2)) $3 WHERE message_id IS NOT NULL)", plan.queue,
+			 step, jobs);
 	plan.judge = [step, judge = plan.judge](const Result &result) {
 		return result.empty() ? unchanged("No such dead job has a saved failure of step " + in_quotes(step) + ".")
 							  : judge(result);
@@ -230,24 +224,18 @@ struct Content
 std::optional<Content>
 ask_content(Plan &plan, const Row &old)
 {
-	const auto server = [&](Sql before, const std::string &json, Sql after) {
-		return plan.connection.run(Statement(before).value(json).sql(after)).value().optional();
-	};
-
 	if (plan.parameters.count("message") + plan.parameters.count("payload") + plan.parameters.count("merge") > 1)
 		throw UsageError("only one of \"message\", \"payload\" and \"merge\" can be given");
 	if (const OptionalText fields = plan.optional("merge"))
 	{
 		/* for anything but two objects, || would make an array */
-		if (!old["message"].view().starts_with('{') || server("SELECT jsonb_typeof(", *fields, "::jsonb)") != "object")
+		if (!old["message"].view().starts_with('{') ||
+			plan.connection.run("SELECT jsonb_typeof($1::jsonb)", *fields).value().view() != "object")
 			throw UsageError("only a JSON object can be merged, and only into a message that is one",
 							 "Give the whole message instead.");
 		plan.parameters.erase("merge");
 		plan.parameters["message"] =
-			plan.connection
-				.run(Statement("SELECT ").value(old["message"].text()).sql("::jsonb || ").value(*fields).sql("::jsonb"))
-				.value()
-				.text();
+			plan.connection.run("SELECT $1::jsonb || $2::jsonb", old["message"].text(), *fields).value().text();
 	}
 
 	const bool is_bytes =
@@ -259,7 +247,8 @@ ask_content(Plan &plan, const Row &old)
 	if (content.view().size() > longest_editable)
 		input.help += " The present one is too large to be edited here.";
 	else if (plan.is_preview && !content.is_null())
-		input.value = is_bytes ? content.text() : *server("SELECT jsonb_pretty(", content.text(), ")");
+		input.value =
+			is_bytes ? content.text() : plan.connection.run("SELECT jsonb_pretty($1)", content.text()).value().text();
 
 	const OptionalText text = plan.ask(input);
 
@@ -268,7 +257,7 @@ ask_content(Plan &plan, const Row &old)
 	try
 	{
 		/* on one line, so that the SQL is legible */
-		return Content{is_bytes, is_bytes ? *text : *server("SELECT ", *text, "::jsonb")};
+		return Content{is_bytes, is_bytes ? *text : plan.connection.run("SELECT $1::jsonb", *text).value().text()};
 	}
 	catch (const Error &error)
 	{
@@ -283,7 +272,7 @@ ask_content(Plan &plan, const Row &old)
 std::string
 with_keywords_in_place(Connection &db, const std::string &old, const std::string &given)
 {
-	std::string json = db.run(Statement("SELECT ").value(given).sql("::jsonb")).value().text();
+	std::string json = db.run("SELECT $1::jsonb", given).value().text();
 	const JsonParts message(old);
 	const JsonParts fields(json);
 	const bool is_active_job = !message["job_class"].is_null() && message["arguments"].json.starts_with('[');
@@ -323,17 +312,9 @@ with_keywords_in_place(Connection &db, const std::string &old, const std::string
 	if (moved.empty())
 		return json;
 	return db
-		.run(Statement("SELECT jsonb_set(m, path, (m #> path) || (f - kept)) || (f - moved) FROM (VALUES (")
-				 .value(old)
-				 .sql("::jsonb, ")
-				 .value(json)
-				 .sql("::jsonb, ")
-				 .value(is_task ? "{kwargs}" : "{arguments,-1}")
-				 .sql("::text[], ")
-				 .array(kept)
-				 .sql("::text[], ")
-				 .array(moved)
-				 .sql("::text[])) v (m, f, path, kept, moved)"))
+		.run("SELECT jsonb_set(m, path, (m #> path) || (f - kept)) || (f - moved) "
+			 "FROM (VALUES ($1::jsonb, $2::jsonb, $3::text[], $4::text[], $5::text[])) v (m, f, path, kept, moved)",
+			 old, json, is_task ? "{kwargs}" : "{arguments,-1}", kept, moved)
 		.value()
 		.text();
 }
@@ -341,11 +322,9 @@ with_keywords_in_place(Connection &db, const std::string &old, const std::string
 std::string
 shown_arguments(Connection &db, const std::string &message)
 {
-	const Result shown = db.run(Statement("SELECT ")
-									.append(queries::brief_content(db))
-									.sql(" FROM (VALUES (")
-									.value(message)
-									.sql("::jsonb, NULL::bytea, NULL::jsonb)) v (message, payload, headers)"));
+	const Result shown =
+		db.run("SELECT $1 FROM (VALUES ($2::jsonb, NULL::bytea, NULL::jsonb)) v (message, payload, headers)",
+			   queries::brief_content(db), message);
 
 	return shown[0]["_arguments"].text();
 }
@@ -357,8 +336,7 @@ correct_job(Plan &plan, std::string id)
 	plan.effect = "The job keeps its id, and a dead one gets fresh attempts. Its old message is not kept.";
 	if (is_dead_id(id))
 	{
-		const Result found =
-			plan.connection.run(Statement("SELECT message_id ").append(dead_letters_by_id(plan.queue, {id})));
+		const Result found = plan.connection.run("SELECT message_id $1", dead_letters_by_id(plan.queue, {id}));
 
 		if (found.empty())
 		{
@@ -392,13 +370,9 @@ correct_job(Plan &plan, std::string id)
 		plan.facts.push_back({"Old arguments", shown_arguments(plan.connection, old)});
 		plan.facts.push_back({"New arguments", shown_arguments(plan.connection, content->text)});
 	}
-	plan.statement = plan.call("run_job")
-						 .sql(", ")
-						 .value(id)
-						 .named(content->is_bytes ? Sql("payload") : Sql("message"), content->text)
-						 .named("delay", delay)
-						 .named("priority", priority_of(plan))
-						 .sql(")");
+	plan.statement =
+		Statement("SELECT queen.run_job($1, $2, $3 => $4, delay => $5, priority => $6)", plan.queue, id,
+				  content->is_bytes ? Sql("payload") : Sql("message"), content->text, delay, priority_of(plan));
 	plan.judge = [id, delay, waits](const Result &verdicts) {
 		Outcome outcome = judge_run_jobs(verdicts, {id}, delay, waits);
 
@@ -433,14 +407,8 @@ refuse_behind_newer(const Plan &plan, const Row &dead)
 {
 	if (plan.is_preview || dead["msg_offset"].is_null() ||
 		plan.connection
-			.run(Statement("SELECT FROM queen.list_partitions(")
-					 .value(plan.queue)
-					 .sql(", 1")
-					 .named("prefix", dead["partition"].text())
-					 .sql(") WHERE partition = ")
-					 .value(dead["partition"].text())
-					 .sql(" AND end_offset > ")
-					 .value(dead["msg_offset"].integer()))
+			.run("SELECT FROM queen.list_partitions($1, 1, prefix => $2) WHERE partition = $2 AND end_offset > $3",
+				 plan.queue, dead["partition"].text(), dead["msg_offset"].integer())
 			.empty())
 		return;
 	throw Error("the corrected message would arrive after newer ones of partition " +
@@ -453,7 +421,7 @@ void
 push_then_delete(Plan &plan, const Statement &push, const Statement &deletion)
 {
 	plan.connection.require_all_nodes("correcting a message of a log");
-	plan.statement = Statement("SELECT id, ").append(deletion).sql(" FROM ").append(push).sql(" id");
+	plan.statement = Statement("SELECT id, $1 FROM $2 id", deletion, push);
 	plan.judge = [](const Result &result) {
 		const std::string sent = "The corrected message was sent with the id " + result.value().text() + ".";
 
@@ -466,7 +434,7 @@ push_then_delete(Plan &plan, const Statement &push, const Statement &deletion)
 void
 correct_log_message(Plan &plan, const std::string &id)
 {
-	const Result found = plan.connection.run(Statement("SELECT * ").append(dead_letters_by_id(plan.queue, {id})));
+	const Result found = plan.connection.run("SELECT * $1", dead_letters_by_id(plan.queue, {id}));
 
 	refuse_for_log(plan, "delay");
 	refuse_for_log(plan, "priority");
@@ -494,19 +462,14 @@ correct_log_message(Plan &plan, const std::string &id)
 	for (const Row row : found)
 		dead_ids.push_back(row["dead_id"].text());
 
-	const Statement push = Statement(content->is_bytes ? Sql("queen.push_bytes(") : Sql("queen.push("))
-							   .value(plan.queue)
-							   .sql(", ")
-							   .value(content->text)
-							   .named("partition", found[0]["partition"].optional())
-							   .named("headers", found[0]["headers"].optional())
-							   .sql(")");
-	const Statement deletion =
-		Statement("queen.delete_dead(").value(plan.queue).sql(", dead_ids => ").array(dead_ids).sql(")");
+	const Statement push("queen.$1($2, $3, partition => $4, headers => $5)",
+						 content->is_bytes ? Sql("push_bytes") : Sql("push"), plan.queue, content->text,
+						 found[0]["partition"].optional(), found[0]["headers"].optional());
+	const Statement deletion = Statement("queen.delete_dead($1, dead_ids => $2)", plan.queue, dead_ids);
 
 	if (plan.connection.spans_cluster())
 		return push_then_delete(plan, push, deletion);
-	plan.statement = Statement("SELECT ").append(push).sql(" WHERE ").append(deletion).sql(" > 0");
+	plan.statement = Statement("SELECT $1 WHERE $2 > 0", push, deletion);
 	plan.judge = [gone = no_such_letter(plan, id)](const Result &pushed) {
 		return pushed.empty() ? unchanged(gone)
 							  : changed(1, "The corrected message was sent with the id " + pushed.value().text() + ".");
@@ -541,23 +504,17 @@ plan_retry_dead(Plan &plan)
 	if (by_id && is_work)
 		plan.statement = run_dead_jobs(plan, letters.message_ids, delay);
 	else if (by_id)
-		plan.statement = plan.call("retry_dead").sql(", dead_ids => ").array(letters.dead_ids).append(order).sql(")");
+		plan.statement = plan.call("retry_dead").sql(", dead_ids => $1$2)", letters.dead_ids, order);
 	else
-		plan.statement = Statement("SELECT queen.retry_dead(")
-							 .append(select_letters(plan))
-							 .named("delay", delay)
-							 .append(order)
-							 .sql(")");
+		plan.statement = Statement("SELECT queen.retry_dead($1, delay => $2$3)", select_letters(plan), delay, order);
 	judge_by_count(plan, delay ? "Scheduled" : "Retried", delay ? " for a retry " + when_text(delay) : "", letters);
 	if (plan.parameters.contains("forget") && by_id)
 		forget_first(plan, " AND", from_ids(letters.message_ids));
 	else if (plan.parameters.contains("forget"))
 		forget_first(plan, " WHERE",
-					 Statement("FROM queen.search_dead(")
-						 .append(DeadSelection(plan.queue, plan.parameters).arguments(plan.connection))
-						 .named("max_rows", plan.number("max_rows").value_or(INT32_MAX))
-						 .named("max_examined", INT32_MAX)
-						 .sql(")"));
+					 Statement("FROM queen.search_dead($1, max_rows => $2, max_examined => $3)",
+							   DeadSelection(plan.queue, plan.parameters).arguments(plan.connection),
+							   plan.number("max_rows").value_or(INT32_MAX), INT32_MAX));
 }
 
 void
@@ -576,7 +533,7 @@ plan_discard_dead(Plan &plan)
 	if (by_id)
 		plan.statement = plan.call("delete_dead").sql(", dead_ids => ").array(letters.dead_ids).sql(")");
 	else
-		plan.statement = Statement("SELECT queen.delete_dead(").append(select_letters(plan)).sql(")");
+		plan.statement = Statement("SELECT queen.delete_dead($1)", select_letters(plan));
 	if (plan.is_preview && plan.kind() == "work")
 	{
 		DeadSelection needed(plan.queue, plan.parameters);

@@ -28,24 +28,18 @@ constexpr const char *consequences[] = {
 Statement
 linked_to(const std::string &queue, const Statement &touched)
 {
-	return Statement("WITH touched AS (SELECT message_id AS id ")
-		.append(touched)
-		.sql("), links AS (SELECT id, s.* FROM touched, queen.list_steps(")
-		.value(queue)
-		.sql(
-			", id) s WHERE kind IN ('job', 'dependent') "
-			"AND state IN ('scheduled', 'ready', 'running', 'retrying', 'waiting')), "
-			"ranked AS (SELECT message_id, max(queue) AS queue, max(state) AS state, max(rank) AS rank FROM ("
-			"SELECT message_id, queue, state, (kind = 'dependent')::integer AS rank FROM links "
-			"UNION ALL SELECT message_id, NULL, NULL, 2 FROM (SELECT DISTINCT id FROM links WHERE kind = 'dependent') n, "
-			"queen.list_steps(")
-		.value(queue)
-		.sql(
-			R"(, id, '{"only": "strict"}') UNION ALL SELECT id, NULL, NULL, 3 FROM touched) r GROUP BY message_id) )"
-			"SELECT *, '' AS name FROM (SELECT *, count(*) OVER same AS total, row_number() OVER same AS place FROM ranked "
-			"WHERE rank < 3 AND state IS NOT NULL WINDOW same AS (PARTITION BY rank)) f WHERE place <= ")
-		.value(most_named)
-		.sql(" ORDER BY rank DESC, message_id");
+	return Statement(
+		"WITH touched AS (SELECT message_id AS id $1), "
+		"links AS (SELECT id, s.* FROM touched, queen.list_steps($2, id) s "
+		"WHERE kind IN ('job', 'dependent') AND state IN ('scheduled', 'ready', 'running', 'retrying', 'waiting')), "
+		"ranked AS (SELECT message_id, max(queue) AS queue, max(state) AS state, max(rank) AS rank "
+		"FROM (SELECT message_id, queue, state, (kind = 'dependent')::integer AS rank FROM links "
+		"UNION ALL SELECT message_id, NULL, NULL, 2 FROM (SELECT DISTINCT id FROM links WHERE kind = 'dependent') n, "
+		R"(queen.list_steps($2, id, '{"only": "strict"}') )"
+		"UNION ALL SELECT id, NULL, NULL, 3 FROM touched) r GROUP BY message_id) SELECT *, '' AS name "
+		"FROM (SELECT *, count(*) OVER same AS total, row_number() OVER same AS place FROM ranked WHERE rank < 3 "
+		"AND state IS NOT NULL WINDOW same AS (PARTITION BY rank)) f WHERE place <= $3 ORDER BY rank DESC, message_id",
+		touched, queue, most_named);
 }
 
 std::string
@@ -112,17 +106,16 @@ Plan::warn_of_rules(const Statement &criteria, const std::vector<std::string> &i
 	if (!is_preview || !obstacle.empty() || count == 0)
 		return;
 
-	Statement query = Statement("SELECT timer_key, count(*) OVER () AS total FROM queen.list_jobs(")
-						  .value(queue)
-						  .append(criteria)
-						  .sql(", message_ids => ARRAY(SELECT message_id FROM queen.list_cron_rules(")
-						  .value(queue)
-						  .sql(") WHERE next_at IS NOT NULL");
+	Statement query =
+		Statement("SELECT timer_key, count(*) OVER () AS total "
+				  "FROM queen.list_jobs($1$2, message_ids => ARRAY(SELECT message_id FROM queen.list_cron_rules($1) "
+				  "WHERE next_at IS NOT NULL",
+				  queue, criteria);
 
 	if (!ids.empty())
-		query.sql(" INTERSECT SELECT unnest(").array(ids).sql("::uuid[])");
+		query.sql(" INTERSECT SELECT unnest($1::uuid[])", ids);
 
-	const auto found = glance_if_allowed(*this, query.sql(")) ORDER BY timer_key LIMIT ").value(most_named));
+	const auto found = glance_if_allowed(*this, query.sql(")) ORDER BY timer_key LIMIT $1", most_named));
 	std::vector<std::string> keys;
 
 	if (!found)

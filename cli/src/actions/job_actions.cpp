@@ -28,8 +28,8 @@ for_each_job(const Plan &plan, Sql function, const std::vector<std::string> &ids
 	Statement statement = plan.call(function).sql(", ");
 
 	if (ids.size() == 1)
-		return statement.value(ids[0]).append(arguments).sql(")");
-	return statement.sql("id").append(arguments).sql(") FROM unnest(").array(ids).sql("::uuid[]) id");
+		return statement.sql("$1$2)", ids[0], arguments);
+	return statement.sql("id").append(arguments).sql(") FROM unnest($1::uuid[]) id", ids);
 }
 
 /* What the answer of cancel_job or run_job says about a job that it has left alone. */
@@ -77,16 +77,9 @@ judge_jobs(const Result &verdicts, const std::vector<std::string> &ids,
 Result
 look_at_job(Plan &plan, const std::string &id)
 {
-	Result job = plan.connection.run(
-		Statement(
-			"SELECT state, message, payload, last_error, wait_detail, finished_at IS NOT NULL AND state <> 'dead' "
-			"AS has_ended, ")
-			.sql(queries::job_type)
-			.sql(" AS type FROM queen.get_job(")
-			.value(plan.queue)
-			.sql(", ")
-			.value(id)
-			.sql(")"));
+	Result job = plan.connection.run("SELECT state, message, payload, last_error, wait_detail, finished_at IS NOT NULL "
+									 "AND state <> 'dead' AS has_ended, $1 AS type FROM queen.get_job($2, $3)",
+									 queries::job_type, plan.queue, id);
 
 	plan.touch(1, "job");
 	if (job.empty())
@@ -114,27 +107,21 @@ look_at_job(Plan &plan, const std::string &id)
 Statement
 from_jobs_in(const Plan &plan, const std::vector<std::string> &ids, Sql states)
 {
-	return Statement(" FROM unnest(")
-		.array(ids)
-		.sql("::uuid[]) id, queen.get_job(")
-		.value(plan.queue)
-		.sql(", id) WHERE state IN ")
-		.sql(states);
+	return Statement(" FROM unnest($1::uuid[]) id, queen.get_job($2, id) WHERE state IN $3", ids, plan.queue, states);
 }
 
 void
 count_jobs_in(Plan &plan, const std::vector<std::string> &ids, Sql states)
 {
 	const Statement from = from_jobs_in(plan, ids, states);
-	const auto found = plan.look(Statement("SELECT count(*)").append(from));
+	const auto found = plan.look(Statement("SELECT count(*) $1", from));
 
 	if (found)
 		plan.touch(found->value().integer(), "job");
 	else
 		plan.touches = "up to " + counted(static_cast<std::int64_t>(ids.size()), "job");
-	plan.take_sample([&](std::int64_t max_rows) {
-		return Statement("SELECT *, last_error AS error").append(from).sql(" LIMIT ").value(max_rows);
-	});
+	plan.take_sample(
+		[&](std::int64_t max_rows) { return Statement("SELECT *, last_error AS error $1 LIMIT $2", from, max_rows); });
 }
 
 /* The argument for a job that a worker has. */
@@ -159,13 +146,10 @@ criteria_of(const Plan &plan, const std::string &states, bool in_flows = false)
 
 	content.is_in_flow = in_flows;
 	if (shown)
-		return Statement().named("state", states).append(content.content_arguments());
+		return Statement(", state => $1$2", states, content.content_arguments());
 	content.cause = plan.optional("cause");
-	return Statement()
-		.named("state", states)
-		.named("key", plan.optional("key"))
-		.append(content.content_arguments())
-		.named("priority", priority_of(plan));
+	return Statement(", state => $1, key => $2$3, priority => $4", states, plan.optional("key"),
+					 content.content_arguments(), priority_of(plan));
 }
 
 void
@@ -184,10 +168,10 @@ tell_filters(Plan &plan)
 std::int64_t
 hold_changing(Plan &plan, const std::string &states)
 {
-	const auto few = plan.look(
-		Statement("SELECT count(*), string_agg(message_id::text, ',') ")
-			.append(plan.from_jobs(
-				criteria_of(plan, states).named("max_rows", most_held_jobs + 1).named("max_examined", INT32_MAX))));
+	const auto few = plan.look(Statement(
+		"SELECT count(*), string_agg(message_id::text, ',') $1",
+		plan.from_jobs(
+			criteria_of(plan, states).named("max_rows", most_held_jobs + 1).named("max_examined", INT32_MAX))));
 
 	if (few && few->value().integer() <= most_held_jobs)
 	{
@@ -197,8 +181,7 @@ hold_changing(Plan &plan, const std::string &states)
 	}
 
 	/* no time tells when such an attempt has failed, so the bound cannot leave it out */
-	const auto found =
-		plan.look(Statement("SELECT count FROM queen.count_jobs(").value(plan.queue).sql(", 'running')"));
+	const auto found = plan.look(Statement("SELECT count FROM queen.count_jobs($1, 'running')", plan.queue));
 	const std::int64_t running = found ? found->value().integer() : 0;
 
 	plan.effect += " Jobs that run again before you confirm are left alone; pause the queue to get all.";
@@ -251,9 +234,7 @@ std::int64_t
 warn_of_waits(Plan &plan, const std::vector<std::string> &ids)
 {
 	const std::int64_t waits =
-		plan.connection.run(Statement("SELECT count(*)").append(from_jobs_in(plan, ids, "('waiting')")))
-			.value()
-			.integer();
+		plan.connection.run("SELECT count(*) $1", from_jobs_in(plan, ids, "('waiting')")).value().integer();
 
 	if (waits == 0)
 		return 0;
@@ -362,7 +343,7 @@ plan_run_job(Plan &plan)
 		look_at_job_to_run(plan, ids[0]);
 	plan.warn_of_rules(Statement(), ids, false);
 	plan.statement =
-		for_each_job(plan, "run_job", ids, Statement().named("delay", delay).named("priority", priority_of(plan)));
+		for_each_job(plan, "run_job", ids, Statement(", delay => $1, priority => $2", delay, priority_of(plan)));
 	plan.judge = [ids, delay, waits = warn_of_waits(plan, ids)](const Result &verdicts) {
 		return judge_run_jobs(verdicts, ids, delay, waits);
 	};
@@ -389,10 +370,10 @@ plan_run_jobs(Plan &plan)
 
 	const Statement criteria = look_at_matching(plan, state, false);
 
-	plan.statement = Statement("SELECT count(*) FILTER (WHERE queen.run_job(queue, message_id")
-						 .named("delay", delay)
-						 .sql(") IN ('ready', 'scheduled')) ")
-						 .append(plan.from_jobs(criteria));
+	plan.statement =
+		Statement("SELECT count(*) FILTER (WHERE queen.run_job(queue, message_id, delay => $1) IN ('ready', "
+				  "'scheduled')) $2",
+				  delay, plan.from_jobs(criteria));
 	plan.judge = [delay](const Result &result) {
 		const std::int64_t count = result.value().integer();
 
@@ -417,15 +398,12 @@ plan_signal(Plan &plan)
 	plan.title = fmt::format("Send {} to the {} in queue {}", signal, job, in_quotes(plan.queue));
 	plan.verb = "Send";
 	plan.effect = "The job goes on as soon as it waits for this signal. This cannot be undone.";
+	const OptionalText value = plan.ask({"value", "Value", "", "JSON, which the job gets. It may be blank."});
+
 	plan.statement =
-		plan.call(key ? Sql("signal_by_key") : Sql("signal_job"))
-			.sql(", ")
-			.value(target)
-			.named("step", plan.required("step"))
-			.named("result", plan.ask({"value", "Value", "", "JSON, which the job gets. It may be blank."}))
-			.named("options",
-				   options.empty() ? std::nullopt : OptionalText(fmt::format("{{{}}}", fmt::join(options, ", "))))
-			.sql(")");
+		Statement("SELECT queen.$1($2, $3, step => $4, result => $5, options => $6)",
+				  key ? Sql("signal_by_key") : Sql("signal_job"), plan.queue, target, plan.required("step"), value,
+				  options.empty() ? std::nullopt : OptionalText(fmt::format("{{{}}}", fmt::join(options, ", "))));
 	plan.judge = [job, signal](const Result &result) {
 		const std::string verdict = result.value().text();
 

@@ -158,12 +158,10 @@ json_of(const Changes &changes)
 Changes
 listed_options(const Plan &plan)
 {
-	const std::string lines = plan.optional("options").value_or("");
 	Changes changes;
 
-	for (size_t at = 0; at < lines.size();)
+	for (const std::string &line : words_in(plan.optional("options").value_or(""), "\n"))
 	{
-		const std::string line = lines.substr(at, lines.find('\n', at) - at);
 		const size_t equals = line.find('=');
 
 		if (equals == std::string::npos || equals == 0 || equals + 1 == line.size())
@@ -173,7 +171,6 @@ listed_options(const Plan &plan)
 		const std::string name = lower_case(without_blanks(line.substr(0, equals)));
 
 		changes[name] = read_value(name, line.substr(equals + 1));
-		at += line.size() + 1;
 	}
 	return changes;
 }
@@ -193,11 +190,9 @@ present_options(const Plan &plan)
 	PresentOptions options;
 
 	for (const Row row : plan.connection.run(
-			 Statement(
-				 "SELECT name, value #>> '{}', coalesce(application_value, library_value, server_value) #>> '{}', "
-				 "source IN ('admin', 'application') FROM queen.list_options(")
-				 .value(plan.queue)
-				 .sql(")")))
+			 "SELECT name, value #>> '{}', coalesce(application_value, library_value, server_value) #>> '{}', "
+			 "source IN ('admin', 'application') FROM queen.list_options($1)",
+			 plan.queue))
 		options[row[0].text()] = {row[1].text(), row[2].text(), row[3].boolean()};
 	return options;
 }
@@ -322,12 +317,10 @@ void
 judge_options(Plan &plan, const std::string &options, const std::string &owner)
 {
 	plan.judge = [&connection = plan.connection, options, owner](const Result &result) {
-		const Result values = connection.run(
-			Statement("SELECT string_agg(key || ' = ' || value, ', ' ORDER BY key) FROM jsonb_each_text(")
-				.value(result.value().text())
-				.sql(") WHERE ")
-				.value(options)
-				.sql("::jsonb ? key"));
+		const Result values =
+			connection.run("SELECT string_agg(key || ' = ' || value, ', ' ORDER BY key) FROM jsonb_each_text($1) "
+						   "WHERE $2::jsonb ? key",
+						   result.value().text(), options);
 
 		return changed(1, fmt::format("{} now has {}.", owner, values.value().view()));
 	};
@@ -348,7 +341,7 @@ plan_configure(Plan &plan)
 	if (changes.empty())
 		return;
 	compare_options(plan, changes);
-	plan.statement = plan.call("configure").sql(", ").value(json_of(changes)).sql(")");
+	plan.statement = plan.call("configure").sql(", $1)", json_of(changes));
 	judge_options(plan, json_of(changes), "Queue " + in_quotes(plan.queue));
 }
 
@@ -374,11 +367,9 @@ plan_create_queue(Plan &plan)
 
 	if (exists && !options.empty())
 		compare_options(plan, options);
-	plan.statement = plan.call("create_queue")
-						 .sql(", ")
-						 .value(*kind)
-						 .named("options", options.empty() ? std::nullopt : OptionalText(json_of(options)))
-						 .sql(")");
+	plan.statement =
+		plan.call("create_queue")
+			.sql(", $1, options => $2)", *kind, options.empty() ? std::nullopt : OptionalText(json_of(options)));
 	/* a script that sets up its queues can be run again */
 	plan.judge = [=](const Result &) {
 		if (exists)
@@ -409,16 +400,10 @@ plan_limit(Plan &plan)
 	for (ActionInput limit : limits)
 	{
 		const std::string option = limit.name + "_per_key";
-		const Result now = plan.connection.run(Statement("SELECT (SELECT options ->> ")
-												   .value(option)
-												   .sql("::text FROM queen.describe_queues(")
-												   .value(plan.queue)
-												   .sql(")), (SELECT options ->> ")
-												   .value(option)
-												   .sql("::text FROM queen.list_key_limits(")
-												   .value(plan.queue)
-												   .named("key", key)
-												   .sql(", max_rows => 1))"));
+		const Result now = plan.connection.run(
+			"SELECT (SELECT options ->> $1::text FROM queen.describe_queues($2)), "
+			"(SELECT options ->> $1::text FROM queen.list_key_limits($2, key => $3, max_rows => 1))",
+			option, plan.queue, key);
 
 		if (key && plan.is_preview)
 			limit.value = now[0][1].optional().value_or("default");
@@ -431,7 +416,7 @@ plan_limit(Plan &plan)
 	}
 	if (!key || changes.empty())
 		return;
-	plan.statement = plan.call("configure_key").sql(", ").value(*key).sql(", ").value(json_of(changes)).sql(")");
+	plan.statement = plan.call("configure_key").sql(", $1, $2)", *key, json_of(changes));
 	judge_options(plan, json_of(changes), "Key " + in_quotes(*key));
 }
 

@@ -7,7 +7,6 @@
 
 #include <algorithm>
 #include <cctype>
-#include <charconv>
 #include <set>
 #include <utility>
 
@@ -24,8 +23,9 @@ constexpr size_t longest_fact = 2000;
 
 } // namespace
 
-Plan::Plan(Connection &to, ActionParameters given, std::optional<std::chrono::milliseconds> time_to_look)
-	: connection(to), is_preview(time_to_look.has_value()),
+Plan::Plan(Connection &to, std::string name, ActionParameters given,
+		   std::optional<std::chrono::milliseconds> time_to_look)
+	: connection(to), action(std::move(name)), is_preview(time_to_look.has_value()),
 	  patience_(time_to_look.value_or(std::chrono::milliseconds()))
 {
 	parameters = std::move(given);
@@ -58,14 +58,9 @@ std::optional<std::int64_t>
 Plan::number(const std::string &name) const
 {
 	const OptionalText text = optional(name);
-	std::int64_t value = 0;
+	const std::optional<std::int64_t> value = parsed<std::int64_t>(text.value_or(""));
 
-	if (!text)
-		return std::nullopt;
-
-	const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
-
-	if (error != std::errc() || *end != '\0' || value < 0)
+	if (text && (!value || value < 0))
 		throw UsageError("invalid value " + in_quotes(*text) + " for " + in_quotes(name),
 						 "It must be a whole number that is not negative.");
 	return value;
@@ -118,27 +113,20 @@ Plan::ask_delay()
 std::string
 Plan::read_duration(const std::string &typed, const std::string &label, const char *hint) const
 {
-	try
-	{
-		return connection.run(Statement("SELECT ").value(typed).sql("::interval")).value().text();
-	}
-	catch (const Error &error)
-	{
-		if (!error.sqlstate.starts_with("22"))
-			throw;
-		throw UsageError("invalid value " + in_quotes(typed) + " for " + label, hint);
-	}
+	if (const auto read = connection.try_run({"22"}, Statement("SELECT $1::interval", typed)))
+		return read->value().text();
+	throw UsageError("invalid value " + in_quotes(typed) + " for " + label, hint);
 }
 
 Statement
 Plan::ask_flag(Sql name, const char *label, const char *help)
 {
 	ask({std::string(name.text), label, "no", help, false, {"no", "yes"}});
-	return flag(std::string(name.text)) ? Statement(", ").sql(name).sql(" => true") : Statement();
+	return flag(std::string(name.text)) ? Statement(", $1 => true", name) : Statement();
 }
 
 std::optional<Result>
-Plan::look(const Statement &query) const
+Plan::look(const Statement &query, Sqlstates expected) const
 {
 	if (!is_preview)
 		return std::nullopt;
@@ -146,44 +134,23 @@ Plan::look(const Statement &query) const
 	const std::chrono::milliseconds limit = std::exchange(connection.time_limit, patience_);
 	const std::shared_ptr<void> restore(nullptr, [&](void *) { connection.time_limit = limit; });
 
-	try
-	{
-		return connection.run(query);
-	}
-	catch (const Error &error)
-	{
-		if (error.sqlstate != "57014")
-			throw;
-		return std::nullopt;
-	}
+	return connection.try_run(expected, query);
 }
 
 std::optional<Result>
 Plan::glance(const Statement &query) const
 {
-	try
-	{
-		return look(query);
-	}
-	catch (const Error &error)
-	{
-		/* 22021: a message that is not UTF-8 */
-		if (!error.sqlstate.starts_with("53") && !error.sqlstate.starts_with("54") &&
-			!error.sqlstate.starts_with("XX") && error.sqlstate != "22021")
-			throw;
-		return std::nullopt;
-	}
+	/* 22021: a message that is not UTF-8 */
+	return look(query, {"57014", "53", "54", "XX", "22021"});
 }
 
 void
 Plan::touch_jobs(const Statement &criteria, const Statement &spared)
 {
-	const auto found = glance(Statement("SELECT * FROM (SELECT state, count - CASE state WHEN 'scheduled' THEN ")
-								  .append(spared)
-								  .sql(" ELSE 0 END AS count FROM queen.count_jobs(")
-								  .value(queue)
-								  .append(criteria)
-								  .sql(")) c WHERE count > 0"));
+	const auto found =
+		glance(Statement("SELECT * FROM (SELECT state, count - CASE state WHEN 'scheduled' THEN $1 ELSE 0 END AS count "
+						 "FROM queen.count_jobs($2$3)) c WHERE count > 0",
+						 spared, queue, criteria));
 	std::int64_t total = 0;
 	std::string parts;
 
@@ -264,7 +231,7 @@ Plan::touch_counted(const std::optional<Result> &number, const char *noun)
 std::string
 Plan::kind() const
 {
-	const Result found = connection.run(Statement("SELECT kind FROM queen.describe_queues(").value(queue).sql(")"));
+	const Result found = connection.run("SELECT kind FROM queen.describe_queues($1)", queue);
 
 	return found.empty() ? "" : found.value().text();
 }
@@ -272,31 +239,24 @@ Plan::kind() const
 Statement
 Plan::from_jobs(const Statement &criteria) const
 {
-	return Statement("FROM queen.list_jobs(").value(queue).append(criteria).sql(")");
+	return Statement("FROM queen.list_jobs($1$2)", queue, criteria);
 }
 
 Statement
 Plan::call(Sql function) const
 {
-	return Statement("SELECT queen.").sql(function).sql("(").value(queue);
+	return Statement("SELECT queen.$1($2", function, queue);
 }
 
 std::vector<std::string>
-ids_in(std::string list)
+ids_in(std::string_view list)
 {
-	constexpr const char *separators = ", \t\r\n";
 	std::vector<std::string> found;
 	std::set<std::string> seen;
 
-	list = lower_case(list);
-	for (size_t at = 0; (at = list.find_first_not_of(separators, at)) != std::string::npos;)
-	{
-		const std::string id = list.substr(at, list.find_first_of(separators, at) - at);
-
-		at += id.size();
+	for (const std::string &id : words_in(lower_case(list), ", \t\r\n"))
 		if (seen.insert(id).second)
 			found.push_back(id);
-	}
 	if (found.empty())
 		throw UsageError("\"id\" must not be empty");
 	return found;
@@ -305,7 +265,7 @@ ids_in(std::string list)
 Statement
 from_ids(const std::vector<std::string> &ids)
 {
-	return Statement("FROM unnest(").array(ids).sql("::uuid[]) message_id");
+	return Statement("FROM unnest($1::uuid[]) message_id", ids);
 }
 
 OptionalText

@@ -14,7 +14,8 @@ namespace queen::cli
 
 struct Plan : Preview
 {
-	Plan(Connection &to, ActionParameters given, std::optional<std::chrono::milliseconds> time_to_look);
+	Plan(Connection &to, std::string name, ActionParameters given,
+		 std::optional<std::chrono::milliseconds> time_to_look);
 
 	/* These refuse an empty value: a filter from an unset variable would select everything. */
 	OptionalText optional(const std::string &name) const;
@@ -36,7 +37,7 @@ struct Plan : Preview
 	Statement ask_flag(Sql name, const char *label, const char *help);
 
 	/* Nothing if it takes too long, or if this is no preview. */
-	std::optional<Result> look(const Statement &query) const;
+	std::optional<Result> look(const Statement &query, Sqlstates expected = {"57014"}) const;
 
 	/* Also nothing if the server lacks the space, or finds damage: that is when people need to delete. */
 	std::optional<Result> glance(const Statement &query) const;
@@ -81,6 +82,7 @@ struct Plan : Preview
 	Statement call(Sql function) const;
 
 	Connection &connection;
+	const std::string action;
 	const bool is_preview;
 	std::string queue;
 
@@ -122,8 +124,7 @@ void plan_correct(Plan &plan);
 /* queue_actions.cpp */
 void plan_skip(Plan &plan);
 void plan_retry_blocked(Plan &plan);
-void plan_pause(Plan &plan);
-void plan_resume(Plan &plan);
+void plan_pause_or_resume(Plan &plan);
 
 /* option_actions.cpp */
 void plan_configure(Plan &plan);
@@ -131,8 +132,7 @@ void plan_create_queue(Plan &plan);
 void plan_limit(Plan &plan);
 
 /* problem_actions.cpp */
-void plan_dismiss(Plan &plan);
-void plan_restore(Plan &plan);
+void plan_dismiss_or_restore(Plan &plan);
 
 /* sweeping_actions.cpp */
 void plan_seek(Plan &plan);
@@ -144,8 +144,7 @@ void plan_drop(Plan &plan);
 void plan_run_timer(Plan &plan);
 void plan_cancel_timer(Plan &plan);
 void plan_run_cron(Plan &plan);
-void plan_pause_cron(Plan &plan);
-void plan_resume_cron(Plan &plan);
+void plan_pause_or_resume_cron(Plan &plan);
 void plan_remove_cron(Plan &plan);
 
 /* Shows what the queue deletes because this option gets shorter. options: all of them after the change. */

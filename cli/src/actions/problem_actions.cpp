@@ -21,21 +21,18 @@ constexpr int most_problems_shown = 20;
 Result
 chosen_problems(const Plan &plan, const char *which)
 {
-	Statement query("SELECT message, detail AS _why, as_seen FROM queen.stat_problems(");
+	Statement query(
+		"SELECT message, detail AS _why, as_seen FROM queen.stat_problems($1, 2147483647, $2, options => $3) "
+		"WHERE as_seen IS NOT NULL "
+		"AND replace(code, 'new_dead', 'unseen_dead') = replace($4, 'new_dead', 'unseen_dead')",
+		plan.queue, queries::own_tenant, which, plan.required("code"));
 
-	query.value(plan.queue)
-		.sql(", 2147483647, ")
-		.sql(queries::own_tenant)
-		.named("options", which)
-		.sql(") WHERE as_seen IS NOT NULL AND replace(code, 'new_dead', 'unseen_dead') = replace(")
-		.value(plan.required("code"))
-		.sql(", 'new_dead', 'unseen_dead')");
 	if (const OptionalText group = plan.optional("group"))
-		query.sql(" AND consumer_group = ").value(*group);
+		query.sql(" AND consumer_group = $1", *group);
 	if (const OptionalText subject = plan.optional("subject"))
-		query.sql(" AND subject = ").value(*subject);
+		query.sql(" AND subject = $1", *subject);
 	if (const OptionalText id = plan.optional("problem"))
-		query.sql(" AND split_part(as_seen, '-', 1) = ").value(*id);
+		query.sql(" AND split_part(as_seen, '-', 1) = $1", *id);
 	return plan.connection.run(query);
 }
 
@@ -63,23 +60,27 @@ show_problems(Plan &plan, bool restores)
 		plan.parameters["as_seen"] = as_seen;
 }
 
+} // namespace
+
 void
-plan_for_problems(Plan &plan, bool restores)
+plan_dismiss_or_restore(Plan &plan)
 {
+	const bool restores = plan.action == "restore";
+
+	plan.verb = restores ? "Restore" : "Dismiss";
+	plan.title = plan.verb + " a problem of queue " + in_quotes(plan.queue);
+	plan.effect = restores
+					  ? "It needs attention again, and raises its alert."
+					  : "Its alert ends, and it is listed as dismissed until you restore it. It comes back by itself "
+						"when it has a new cause, such as another error or dead letter.";
 	if (plan.is_preview)
 		show_problems(plan, restores);
 	if (!plan.obstacle.empty())
 		return;
-	plan.statement = plan.call("dismiss_problem")
-						 .sql(", ")
-						 .value(plan.required("code"))
-						 .named("consumer_group", plan.optional("group"))
-						 .named("subject", plan.optional("subject"))
-						 .sql(", options => jsonb_build_object(")
-						 .sql(restores ? Sql("'restore', true, ") : Sql(""))
-						 .sql("'as_seen', ")
-						 .value(plan.required("as_seen"))
-						 .sql("::text))");
+	plan.statement = Statement("SELECT queen.dismiss_problem($1, $2, consumer_group => $3, subject => $4, "
+							   "options => jsonb_build_object($5'as_seen', $6::text))",
+							   plan.queue, plan.required("code"), plan.optional("group"), plan.optional("subject"),
+							   restores ? Sql("'restore', true, ") : Sql(""), plan.required("as_seen"));
 	plan.judge = [restores, shown = std::ranges::count(plan.required("as_seen"), ' ') + 1](const Result &result) {
 		const std::int64_t count = result.value().integer();
 
@@ -88,28 +89,6 @@ plan_for_problems(Plan &plan, bool restores)
 		return changed(count, fmt::format("{} {}.{}", restores ? "Restored" : "Dismissed", counted(count, "problem"),
 										  count < shown ? " The rest have ended, or have got a new cause." : ""));
 	};
-}
-
-} // namespace
-
-void
-plan_dismiss(Plan &plan)
-{
-	plan.title = "Dismiss a problem of queue " + in_quotes(plan.queue);
-	plan.verb = "Dismiss";
-	plan.effect =
-		"Its alert ends, and it is listed as dismissed until you restore it. It comes back by itself when it has "
-		"a new cause, such as another error or dead letter.";
-	plan_for_problems(plan, false);
-}
-
-void
-plan_restore(Plan &plan)
-{
-	plan.title = "Restore a problem of queue " + in_quotes(plan.queue);
-	plan.verb = "Restore";
-	plan.effect = "It needs attention again, and raises its alert.";
-	plan_for_problems(plan, true);
 }
 
 } // namespace queen::cli

@@ -12,50 +12,24 @@ namespace queen::cli
 namespace
 {
 
-void
-pause_or_resume(Plan &plan, bool pause)
-{
-	const OptionalText group = plan.optional("group");
-	const std::string target = (group ? "group " + in_quotes(*group) + " of " : "") + "queue " + in_quotes(plan.queue);
-
-	plan.verb = pause ? "Pause" : "Resume";
-	plan.title = plan.verb + " " + target;
-	plan.effect = pause ? "Nothing more is delivered until you resume it. Messages are still accepted, and workers can "
-						  "finish those that they have."
-						: "Deliveries begin again. A queue and its groups are paused independently.";
-	plan.statement = plan.call(pause ? Sql("pause") : Sql("resume")).named("consumer_group", group).sql(")");
-	plan.judge = [pause, target](const Result &result) {
-		if (result.value().boolean())
-			return changed(1, (pause ? "Paused " : "Resumed ") + target + ".");
-		return unchanged("The " + target + (pause ? " is already paused." : " is not paused."));
-	};
-}
-
 /* Shows the message that the group gets next, and fixes its offset. */
 void
 look_at_next_message(Plan &plan, const std::string &group, const std::string &partition)
 {
 	const std::optional<std::int64_t> offset = plan.number("offset");
 	/* in the order of bytes, a name comes before all others that begin with it */
-	Statement query = Statement("SELECT p.state, m.* FROM queen.list_partitions(")
-						  .value(plan.queue)
-						  .sql(", 1")
-						  .named("prefix", partition)
-						  .named("consumer_group", group)
-						  .sql(") p LEFT JOIN queen.peek(")
-						  .value(plan.queue);
+	Statement query =
+		Statement("SELECT p.state, m.* FROM queen.list_partitions($1, 1, prefix => $2, consumer_group => $3) p "
+				  "LEFT JOIN queen.peek($1",
+				  plan.queue, partition, group);
 
-	query.sql(", p.partition, greatest(p.committed + 1, ").value(offset.value_or(0)).sql("), 100) m ON ");
+	query.sql(", p.partition, greatest(p.committed + 1, $1), 100) m ON ", offset.value_or(0));
 	/* the group passes over the dead letters that were retried for other groups, and over their backfills */
-	query
-		.sql("NOT coalesce(m.headers -> 'queen_redriven' @> jsonb_build_object('to_group_only', true, "
-			 "'new_message_id', m.message_id) AND NOT m.headers #> '{queen_redriven,consumer_groups}' ? ")
-		.value(group)
-		.sql(", false) AND coalesce(m.headers #> '{queen_backfill,consumer_groups}' ? ")
-		.value(group)
-		.sql(", true) WHERE p.partition = ")
-		.value(partition)
-		.sql(" ORDER BY m.msg_offset LIMIT 1");
+	query.sql("NOT coalesce(m.headers -> 'queen_redriven' @> jsonb_build_object('to_group_only', true, "
+			  "'new_message_id', m.message_id) AND NOT m.headers #> '{queen_redriven,consumer_groups}' ? $1, false) "
+			  "AND coalesce(m.headers #> '{queen_backfill,consumer_groups}' ? $1, true) "
+			  "WHERE p.partition = $2 ORDER BY m.msg_offset LIMIT 1",
+			  group, partition);
 
 	const Result next = plan.connection.run(query);
 
@@ -100,8 +74,7 @@ plan_skip(Plan &plan)
 
 	const std::int64_t offset = *plan.number("offset");
 
-	plan.statement =
-		plan.call("skip").sql(", ").value(group).sql(", ").value(partition).sql(", ").value(offset).sql(")");
+	plan.statement = plan.call("skip").sql(", $1, $2, $3)", group, partition, offset);
 	plan.judge = [=](const Result &result) {
 		if (result.value().is_null())
 			return unchanged(fmt::format("The message at offset {} is not the next one of this group.", offset));
@@ -120,9 +93,9 @@ plan_retry_blocked(Plan &plan)
 	plan.verb = "Retry now";
 	plan.effect = "The messages that wait for a retry are delivered now. Each partition keeps its order.";
 	plan.facts = {{"Group", group}, {partition ? "Partition" : "Partitions", partition.value_or("all")}};
-	plan.statement = plan.call("retry_blocked").sql(", ").value(group);
+	plan.statement = plan.call("retry_blocked").sql(", $1", group);
 	if (partition)
-		plan.statement.sql(", jsonb_build_object('partition', ").value(*partition).sql("::text)");
+		plan.statement.sql(", jsonb_build_object('partition', $1::text)", *partition);
 	plan.statement.sql(")");
 	plan.judge = [group](const Result &result) {
 		const std::int64_t count = result.value().integer();
@@ -134,15 +107,23 @@ plan_retry_blocked(Plan &plan)
 }
 
 void
-plan_pause(Plan &plan)
+plan_pause_or_resume(Plan &plan)
 {
-	pause_or_resume(plan, true);
-}
+	const bool pause = plan.action == "pause";
+	const OptionalText group = plan.optional("group");
+	const std::string target = (group ? "group " + in_quotes(*group) + " of " : "") + "queue " + in_quotes(plan.queue);
 
-void
-plan_resume(Plan &plan)
-{
-	pause_or_resume(plan, false);
+	plan.verb = pause ? "Pause" : "Resume";
+	plan.title = plan.verb + " " + target;
+	plan.effect = pause ? "Nothing more is delivered until you resume it. Messages are still accepted, and workers can "
+						  "finish those that they have."
+						: "Deliveries begin again. A queue and its groups are paused independently.";
+	plan.statement = plan.call(pause ? Sql("pause") : Sql("resume")).named("consumer_group", group).sql(")");
+	plan.judge = [pause, target](const Result &result) {
+		if (result.value().boolean())
+			return changed(1, (pause ? "Paused " : "Resumed ") + target + ".");
+		return unchanged("The " + target + (pause ? " is already paused." : " is not paused."));
+	};
 }
 
 } // namespace queen::cli

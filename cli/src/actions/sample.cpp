@@ -29,19 +29,14 @@ constexpr std::int64_t most_surveyed_bytes = 64 << 20;
 Statement
 survey_of(const Connection &db, const Statement &rows)
 {
-	return Statement(
-			   "SELECT * FROM (SELECT *, count(*) OVER () AS total, sum(size) OVER () AS bytes, "
-			   "count(*) OVER (PARTITION BY type) AS of_type, row_number() OVER (PARTITION BY type ORDER BY n) AS place "
-			   "FROM (SELECT row_number() OVER () AS n, message_id, state, ")
-		.append(db.left("error", 65536))
-		.sql(
-			" AS error, "
-			"coalesce(octet_length(message::text), octet_length(payload)) + coalesce(octet_length(error), 0) AS size, ")
-		.append(queries::brief_content(db))
-		.sql(" FROM (")
-		.append(rows)
-		.sql(") r WHERE message_id IS NOT NULL) b) s ORDER BY place, of_type DESC, type LIMIT ")
-		.value(most_named_types);
+	return Statement("SELECT * FROM (SELECT *, count(*) OVER () AS total, sum(size) OVER () AS bytes, "
+					 "count(*) OVER (PARTITION BY type) AS of_type, "
+					 "row_number() OVER (PARTITION BY type ORDER BY n) AS place "
+					 "FROM (SELECT row_number() OVER () AS n, "
+					 "message_id, state, $1 AS error, coalesce(octet_length(message::text), "
+					 "octet_length(payload)) + coalesce(octet_length(error), 0) AS size, $2 "
+					 "FROM ($3) r WHERE message_id IS NOT NULL) b) s ORDER BY place, of_type DESC, type LIMIT $4",
+					 db.left("error", 65536), queries::brief_content(db), rows, most_named_types);
 }
 
 std::string
@@ -102,12 +97,8 @@ void
 Plan::sample_jobs(const Statement &criteria)
 {
 	take_sample([&](std::int64_t max_rows) {
-		return Statement("SELECT *, last_error AS error FROM queen.list_jobs(")
-			.value(queue)
-			.append(criteria)
-			.named("max_rows", max_rows)
-			.named("max_examined", INT32_MAX)
-			.sql(")");
+		return Statement("SELECT *, last_error AS error FROM queen.list_jobs($1$2, max_rows => $3, max_examined => $4)",
+						 queue, criteria, max_rows, INT32_MAX);
 	});
 }
 

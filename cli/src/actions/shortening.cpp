@@ -19,7 +19,7 @@ namespace
 Statement
 cutoff_of(const std::string &age)
 {
-	return age == "off" ? Statement("'-infinity'::timestamptz") : Statement("now() - ").value(age).sql("::interval");
+	return age == "off" ? Statement("'-infinity'::timestamptz") : Statement("now() - $1::interval", age);
 }
 
 /*
@@ -29,33 +29,24 @@ cutoff_of(const std::string &age)
 Statement
 ranges_to_delete(const Plan &plan, const std::string &age, const OptionalText &expiry)
 {
-	Statement ranges =
-		Statement("(SELECT partition, first_offset, greatest(unread, first_offset) AS unread, "
-				  "greatest(first_offset, least(end_offset + 1, needed, (SELECT msg_offset FROM queen.list_messages(")
-			.value(plan.queue)
-			.sql(", 1, p.partition, order_by => 'oldest', since => ")
-			.append(cutoff_of(age))
-			.sql(") LIMIT 1))) AS kept, unread IS NOT NULL AS has_groups FROM queen.list_partitions(")
-			.value(plan.queue)
-			.sql(", 2147483647) p LEFT JOIN (SELECT partition, min(committed + 1) AS unread, "
-				 "min(committed + 1) FILTER (WHERE coalesce(active_at, created_at) > ");
-
-	return ranges.append(expiry ? cutoff_of(*expiry) : Statement("'infinity'"))
-		.sql(") AS needed FROM queen.list_groups(")
-		.value(plan.queue)
-		.sql(") g, queen.list_partitions(")
-		.value(plan.queue)
-		.sql(", 2147483647, consumer_group => g.consumer_group) GROUP BY partition) c USING (partition)")
-		.sql(expiry ? Sql(" WHERE unread IS NOT NULL") : Sql(""))
-		.sql(" OFFSET 0) ranges");
+	return Statement(
+		"(SELECT partition, first_offset, greatest(unread, first_offset) AS unread, "
+		"greatest(first_offset, least(end_offset + 1, needed, (SELECT msg_offset "
+		"FROM queen.list_messages($1, 1, p.partition, order_by => 'oldest', since => $2) LIMIT 1))) AS kept, "
+		"unread IS NOT NULL AS has_groups FROM queen.list_partitions($1, 2147483647) p "
+		"LEFT JOIN (SELECT partition, min(committed + 1) AS unread, "
+		"min(committed + 1) FILTER (WHERE coalesce(active_at, created_at) > $3) AS needed "
+		"FROM queen.list_groups($1) g, queen.list_partitions($1, 2147483647, consumer_group => g.consumer_group) "
+		"GROUP BY partition) c USING (partition) $4 OFFSET 0) ranges",
+		plan.queue, cutoff_of(age), expiry ? cutoff_of(*expiry) : Statement("'infinity'"),
+		expiry ? Sql("WHERE unread IS NOT NULL") : Sql(""));
 }
 
 void
 look_at_old_messages(Plan &plan, const Statement &ranges, const std::string &option)
 {
-	const auto sums = plan.glance(
-		Statement("SELECT sum(kept - first_offset), sum(greatest(kept - unread, 0)) FILTER (WHERE has_groups) FROM ")
-			.append(ranges));
+	const auto sums = plan.glance(Statement(
+		"SELECT sum(kept - first_offset), sum(greatest(kept - unread, 0)) FILTER (WHERE has_groups) FROM $1", ranges));
 
 	plan.touch_counted(sums, "message");
 	if (!sums)
@@ -67,29 +58,26 @@ look_at_old_messages(Plan &plan, const Statement &ranges, const std::string &opt
 				  fmt::format("A consumer group has yet to complete {} of these messages, and will never get them.",
 							  human_count(unread)));
 	plan.take_sample([&](std::int64_t max_rows) {
-		return Statement("SELECT m.*, CASE WHEN has_groups AND msg_offset >= unread THEN 'unread' ELSE 'retained' END "
-						 "AS state, NULL::text AS error FROM ")
-			.append(ranges)
-			.sql(", queen.peek(")
-			.value(plan.queue)
-			.sql(", ranges.partition, CASE WHEN unread < kept THEN unread ELSE first_offset END, ")
-			.value(max_rows)
-			.sql(") m WHERE first_offset < kept AND msg_offset < kept LIMIT ")
-			.value(max_rows);
+		return Statement(
+			"SELECT m.*, "
+			"CASE WHEN has_groups AND msg_offset >= unread THEN 'unread' ELSE 'retained' END AS state, "
+			"NULL::text AS error FROM $1, queen.peek($2, ranges.partition, CASE WHEN unread < kept "
+			"THEN unread ELSE first_offset END, $3) m WHERE first_offset < kept AND msg_offset < kept LIMIT $3",
+			ranges, plan.queue, max_rows);
 	});
 }
 
 void
 look_at_old_letters(Plan &plan, const std::string &age)
 {
-	queries::DeadSelection old(
-		plan.queue, {{"before", plan.connection.run(Statement("SELECT ").append(cutoff_of(age))).value().text()}});
+	queries::DeadSelection old(plan.queue,
+							   {{"before", plan.connection.run("SELECT $1", cutoff_of(age)).value().text()}});
 
 	plan.touch_counted(
-		plan.glance(Statement("SELECT sum(count) FROM (").append(old.causes(plan.connection, 1, INT32_MAX)).sql(") c")),
+		plan.glance(Statement("SELECT sum(count) FROM ($1) c", old.causes(plan.connection, 1, INT32_MAX))),
 		"dead letter");
 	plan.take_sample([&](std::int64_t max_rows) {
-		return Statement("SELECT *, 'dead' AS state ").append(old.page(plan.connection, {}, max_rows));
+		return Statement("SELECT *, 'dead' AS state $1", old.page(plan.connection, {}, max_rows));
 	});
 	old.filters["in_flow"] = "yes";
 	if (plan.kind() == "work")
@@ -99,16 +87,13 @@ look_at_old_letters(Plan &plan, const std::string &age)
 void
 look_at_old_jobs(Plan &plan, const std::string &age)
 {
-	const Statement old =
-		Statement(" FROM queen.list_jobs(")
-			.value(plan.queue)
-			.sql(", 'completed, cancelled, expired, replaced', order_by => 'oldest') WHERE finished_at < ")
-			.append(cutoff_of(age == "off" ? "0" : age));
+	const Statement old("FROM queen.list_jobs($1, 'completed, cancelled, expired, replaced', order_by => 'oldest') "
+						"WHERE finished_at < $2",
+						plan.queue, cutoff_of(age == "off" ? "0" : age));
 
-	plan.touch_counted(plan.glance(Statement("SELECT count(*)").append(old)), "finished job");
-	plan.take_sample([&](std::int64_t max_rows) {
-		return Statement("SELECT *, last_error AS error").append(old).sql(" LIMIT ").value(max_rows);
-	});
+	plan.touch_counted(plan.glance(Statement("SELECT count(*) $1", old)), "finished job");
+	plan.take_sample(
+		[&](std::int64_t max_rows) { return Statement("SELECT *, last_error AS error $1 LIMIT $2", old, max_rows); });
 }
 
 } // namespace

@@ -33,22 +33,16 @@ moves_of(const Plan &plan, const Seek &seek)
 
 	moves.sql(seek.is_to_end ? Sql("p.committed + 1, ") : Sql("")).sql("least(p.end_offset + 1, ");
 	if (seek.time)
-		moves.sql("(SELECT msg_offset FROM queen.list_messages(")
-			.value(plan.queue)
-			.sql(", 1, p.partition, order_by => 'oldest'")
-			.named("since", seek.time)
-			.sql(") LIMIT 1)");
+		moves.sql("(SELECT msg_offset FROM queen.list_messages($1, 1, p.partition, order_by => 'oldest', since => $2) "
+				  "LIMIT 1)",
+				  plan.queue, seek.time);
 	else
 		moves.value(seek.offset.value_or(INT64_MAX));
 	/* in the order of bytes, a name comes before all others that begin with it */
-	moves.sql(")) AS target FROM queen.list_partitions(")
-		.value(plan.queue)
-		.named("max_rows", seek.partition ? 1 : INT32_MAX)
-		.named("prefix", seek.partition)
-		.named("consumer_group", seek.group)
-		.sql(") p");
+	moves.sql(")) AS target FROM queen.list_partitions($1, max_rows => $2, prefix => $3, consumer_group => $4) p",
+			  plan.queue, seek.partition ? 1 : INT32_MAX, seek.partition, seek.group);
 	if (seek.partition)
-		moves.sql(" WHERE p.partition = ").value(*seek.partition);
+		moves.sql(" WHERE p.partition = $1", *seek.partition);
 	return moves.sql(" OFFSET 0) moves");
 }
 
@@ -62,8 +56,8 @@ void
 look_at_moves(Plan &plan, const Seek &seek)
 {
 	const auto sums =
-		plan.look(Statement("SELECT count(*), sum(greatest(target - next, 0)), sum(greatest(next - target, 0)) FROM ")
-					  .append(moves_of(plan, seek)));
+		plan.look(Statement("SELECT count(*), sum(greatest(target - next, 0)), sum(greatest(next - target, 0)) FROM $1",
+							moves_of(plan, seek)));
 
 	plan.touches = "an unknown number of messages";
 	plan.stakes["skipped"] = sums ? std::optional((*sums)[0][1].integer()) : std::nullopt;
@@ -82,14 +76,11 @@ look_at_moves(Plan &plan, const Seek &seek)
 	}
 	plan.take_sample([&](std::int64_t max_rows) {
 		return Statement(
-				   "SELECT m.*, CASE WHEN target > next THEN 'skipped' ELSE 'repeated' END AS state, NULL::text AS error FROM ")
-			.append(moves_of(plan, seek))
-			.sql(", queen.peek(")
-			.value(plan.queue)
-			.sql(", moves.partition, least(next, target), least(greatest(abs(target - next), 1), ")
-			.value(max_rows)
-			.sql(")::integer) m WHERE next <> target AND m.msg_offset < greatest(next, target) LIMIT ")
-			.value(max_rows);
+			"SELECT m.*, "
+			"CASE WHEN target > next THEN 'skipped' ELSE 'repeated' END AS state, NULL::text AS error "
+			"FROM $1, queen.peek($2, moves.partition, least(next, target), least(greatest(abs(target - next), "
+			"1), $3)::integer) m WHERE next <> target AND m.msg_offset < greatest(next, target) LIMIT $3",
+			moves_of(plan, seek), plan.queue, max_rows);
 	});
 }
 
@@ -100,19 +91,12 @@ look_at_retention(Plan &plan, const Seek &seek)
 	if ((!seek.time && !seek.offset) || seek.is_to_end)
 		return;
 
-	Statement query = Statement("SELECT until FROM queen.deleted_until(")
-						  .value(plan.queue)
-						  .named("partition", seek.partition)
-						  .sql(") until WHERE until >= ")
-						  .value(seek.time.value_or("-infinity"))
-						  .sql("::timestamptz");
+	Statement query =
+		Statement("SELECT until FROM queen.deleted_until($1, partition => $2) until WHERE until >= $3::timestamptz",
+				  plan.queue, seek.partition, seek.time.value_or("-infinity"));
 
 	if (seek.offset > 0)
-		query.sql(" AND EXISTS (SELECT FROM ")
-			.append(moves_of(plan, seek))
-			.sql(" WHERE first_offset > ")
-			.value(*seek.offset)
-			.sql(")");
+		query.sql(" AND EXISTS (SELECT FROM $1 WHERE first_offset > $2)", moves_of(plan, seek), *seek.offset);
 	if (const auto found = plan.glance(query); found && !found->empty())
 	{
 		plan.warn("gap", 1, "This replay is incomplete: retention has deleted some of its messages." + gap_note(plan));
@@ -122,9 +106,9 @@ look_at_retention(Plan &plan, const Seek &seek)
 
 /* Adds a fact, unless there are none. */
 void
-tell_count(Plan &plan, const char *label, Sql before, Sql after = ")")
+tell_count(Plan &plan, const char *label, Sql query)
 {
-	if (const auto found = plan.glance(Statement(before).value(plan.queue).sql(after)); !found)
+	if (const auto found = plan.glance(Statement(query, plan.queue)); !found)
 		plan.facts.push_back({label, "could not be counted"});
 	else if (found->value().integer() > 0)
 		plan.facts.push_back({label, human_count(found->value().integer())});
@@ -134,17 +118,15 @@ void
 look_at_log(Plan &plan)
 {
 	plan.touch_counted(
-		plan.glance(
-			Statement("SELECT sum(messages) FROM queen.list_partitions(").value(plan.queue).sql(", 2147483647)")),
+		plan.glance(Statement("SELECT sum(messages) FROM queen.list_partitions($1, 2147483647)", plan.queue)),
 		"message");
 	plan.stakes["messages"] = plan.with_margin(plan.count);
-	tell_count(plan, "Consumer groups", "SELECT count(*) FROM queen.list_groups(");
-	tell_count(plan, "Not yet completed by the slowest group", "SELECT max(lag) FROM queen.list_groups(");
+	tell_count(plan, "Consumer groups", "SELECT count(*) FROM queen.list_groups($1)");
+	tell_count(plan, "Not yet completed by the slowest group", "SELECT max(lag) FROM queen.list_groups($1)");
 	plan.take_sample([&](std::int64_t max_rows) {
-		return Statement("SELECT *, 'retained' AS state, NULL::text AS error FROM queen.list_messages(")
-			.value(plan.queue)
-			.named("max_rows", max_rows)
-			.sql(", order_by => 'partition')");
+		return Statement("SELECT *, 'retained' AS state, NULL::text AS error "
+						 "FROM queen.list_messages($1, max_rows => $2, order_by => 'partition')",
+						 plan.queue, max_rows);
 	});
 }
 
@@ -153,14 +135,13 @@ void
 look_at_all_jobs(Plan &plan, const std::string &states, bool spares_timers)
 {
 	const Statement criteria = Statement().named("state", states);
-	const Statement timers =
-		Statement("(SELECT count(timer_key) ").append(plan.from_jobs(Statement(", 'scheduled'"))).sql(")");
+	const Statement timers = Statement("(SELECT count(timer_key) $1)", plan.from_jobs(Statement(", 'scheduled'")));
 
 	plan.touch_jobs(criteria, spares_timers ? timers : Statement("0"));
 	plan.stakes["jobs"] = plan.with_margin(plan.count);
 	plan.take_sample([&](std::int64_t max_rows) {
-		return Statement("SELECT *, last_error AS error ")
-			.append(plan.from_jobs(Statement(criteria).named("max_rows", max_rows)))
+		return Statement("SELECT *, last_error AS error $1",
+						 plan.from_jobs(Statement("$1, max_rows => $2", criteria, max_rows)))
 			.sql(spares_timers ? Sql(" WHERE state <> 'scheduled' OR timer_key IS NULL") : Sql(""));
 	});
 	plan.warn_of_flows(plan.from_jobs(Statement(R"(, headers => '{"queen_in_flow": true}')")), false);
@@ -197,9 +178,7 @@ bool
 look_at_time(Plan &plan, const std::string &time)
 {
 	const std::string now =
-		plan.connection.run(Statement("SELECT ").value(plan.optional("as_of").value_or("now")).sql("::timestamptz"))
-			.value()
-			.text();
+		plan.connection.run("SELECT $1::timestamptz", plan.optional("as_of").value_or("now")).value().text();
 	const double age = epoch_of(now) - epoch_of(time);
 
 	plan.facts.push_back({"Time", time, true});
@@ -215,27 +194,19 @@ seek_statement(const Plan &plan, const Seek &seek, const Statement &gap)
 {
 	if (seek.is_to_end)
 	{
-		Statement moves = Statement("SELECT count(queen.seek_to_time(")
-							  .value(plan.queue)
-							  .sql(", ")
-							  .value(seek.group)
-							  .named("at", seek.time)
-							  .sql(", partition => partition, allow_gap => true)) FROM queen.list_partitions(")
-							  .value(plan.queue)
-							  .sql(", 2147483647")
-							  .named("prefix", seek.partition)
-							  .named("consumer_group", seek.group)
-							  .sql(") WHERE oldest_at < ")
-							  .value(*seek.time);
+		Statement moves =
+			Statement("SELECT count(queen.seek_to_time($1, $2, at => $3, partition => partition, allow_gap => true)) "
+					  "FROM queen.list_partitions($1, 2147483647, prefix => $4, consumer_group => $2) "
+					  "WHERE oldest_at < $5",
+					  plan.queue, seek.group, seek.time, seek.partition, *seek.time);
 
-		return seek.partition ? moves.sql(" AND partition = ").value(*seek.partition) : moves;
+		return seek.partition ? moves.sql(" AND partition = $1", *seek.partition) : moves;
 	}
 
 	Statement move = plan.call(seek.offset ? Sql("seek")
 							   : seek.time ? Sql("seek_to_time")
 										   : Sql("seek_to_end"))
-						 .sql(", ")
-						 .value(seek.group);
+						 .sql(", $1", seek.group);
 
 	if (seek.offset)
 		move.named("msg_offset", *seek.offset);
@@ -358,12 +329,12 @@ plan_drop(Plan &plan)
 		look_at_all_jobs(
 			plan, "scheduled, ready, running, retrying, dead, completed, cancelled, expired, replaced, waiting", false);
 	else
-		tell_count(plan, "Timers", "SELECT queen.count_timers(");
-	tell_count(plan, "Cron rules", "SELECT count(*) FROM queen.list_cron_rules(");
+		tell_count(plan, "Timers", "SELECT queen.count_timers($1)");
+	tell_count(plan, "Cron rules", "SELECT count(*) FROM queen.list_cron_rules($1)");
 	if (kind == "log")
 	{
-		tell_count(plan, "Dead letters", "SELECT sum(count) FROM queen.list_dead_causes(",
-				   ", max_rows => 1, max_examined => 2147483647)");
+		tell_count(plan, "Dead letters",
+				   "SELECT sum(count) FROM queen.list_dead_causes($1, max_rows => 1, max_examined => 2147483647)");
 		look_at_log(plan);
 	}
 	/* timers and rules can wait for a queue that does not exist yet */

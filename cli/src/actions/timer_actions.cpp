@@ -28,7 +28,7 @@ no_rule(const std::string &key)
 Statement
 from_timer(const Plan &plan, const std::string &key)
 {
-	return Statement(" FROM queen.peek_timer(").value(plan.queue).sql(", ").value(key).sql(")");
+	return Statement(" FROM queen.peek_timer($1, $2)", plan.queue, key);
 }
 
 /* No function finds one rule, but the list can begin just before it. */
@@ -39,11 +39,8 @@ from_rule(const Plan &plan, const std::string &key)
 
 	while (last > 0 && (key[last] & 0xc0) == 0x80)
 		last--;
-	return Statement(" FROM queen.list_cron_rules(")
-		.value(plan.queue)
-		.named("after_key", last > 0 ? OptionalText(key.substr(0, last)) : std::nullopt)
-		.sql(") WHERE timer_key = ")
-		.value(key);
+	return Statement(" FROM queen.list_cron_rules($1, after_key => $2) WHERE timer_key = $3", plan.queue,
+					 last > 0 ? OptionalText(key.substr(0, last)) : std::nullopt, key);
 }
 
 /* Shows the timer or rule, and returns its row if there is one. */
@@ -77,24 +74,17 @@ is_job(const Plan &plan, const std::string &id)
 
 	if (!kind.empty())
 		return kind != "log";
-	try
-	{
-		return !plan.connection
-					.run(Statement("SELECT 1 FROM queen.get_job(").value(plan.queue).sql(", ").value(id).sql(")"))
-					.empty();
-	}
-	catch (const Error &error)
-	{
-		if (error.sqlstate != "42704" && error.sqlstate != "42809")
-			throw;
-		return false;
-	}
+
+	const auto job =
+		plan.connection.try_run({"42704", "42809"}, Statement("SELECT FROM queen.get_job($1, $2)", plan.queue, id));
+
+	return job && !job->empty();
 }
 
 void
 run_as_job(Plan &plan, const std::string &id)
 {
-	plan.statement = plan.call("run_job").sql(", ").value(id).sql(")");
+	plan.statement = plan.call("run_job").sql(", $1)", id);
 	plan.judge = [id](const Result &verdicts) { return judge_run_jobs(verdicts, {id}, std::nullopt); };
 }
 
@@ -116,35 +106,13 @@ cancel(Plan &plan, bool is_rule)
 			throw;
 		plan.facts.push_back({"Key", key});
 	}
-	plan.statement = plan.call(is_rule ? Sql("unschedule_cron") : Sql("cancel")).sql(", ").value(key).sql(")");
+	plan.statement = plan.call(is_rule ? Sql("unschedule_cron") : Sql("cancel")).sql(", $1)", key);
 	plan.judge = [=](const Result &result) {
 		if (result.value().view() == "cancelled")
 			return changed(1, (is_rule ? "Removed the cron rule " : "Cancelled the timer ") + in_quotes(key) + ".");
 		if (result.value().view() == "too_late")
 			return unchanged(is_rule ? "A message of the rule is being delivered, so try again." : being_delivered);
 		return unchanged(is_rule ? no_rule(key) : no_timer(key));
-	};
-}
-
-void
-switch_rule(Plan &plan, bool pauses)
-{
-	const std::string key = plan.required("timer");
-
-	plan.title = fmt::format("{} a cron rule of queue {}", pauses ? "Pause" : "Resume", in_quotes(plan.queue));
-	plan.verb = pauses ? "Pause the rule" : "Resume the rule";
-	plan.effect = pauses ? "It sends nothing until it is resumed, even if a deployment declares it again."
-						 : "It goes on with its next time. The runs in between are not made up.";
-	if (plan.is_preview)
-		look_at(plan, key, true);
-	plan.statement = plan.call(pauses ? Sql("pause_cron") : Sql("resume_cron")).sql(", ").value(key).sql(")");
-	plan.judge = [=](const Result &result) {
-		if (result.value().view() == "absent")
-			return unchanged(no_rule(key));
-		if (result.value().view() == "kept")
-			return Outcome{true,
-						   fmt::format("The cron rule {} is {} paused.", in_quotes(key), pauses ? "already" : "not")};
-		return changed(1, fmt::format("{} the cron rule {}.", pauses ? "Paused" : "Resumed", in_quotes(key)));
 	};
 }
 
@@ -163,13 +131,13 @@ plan_run_timer(Plan &plan)
 		return;
 	if (is_job(plan, timer[0]["message_id"].text()))
 		return run_as_job(plan, timer[0]["message_id"].text());
+	const bool is_bytes = timer[0]["message"].is_null();
+
 	plan.effect = "Its message is delivered now instead of at its time, with a new id. This cannot be undone.";
-	plan.statement =
-		Statement(timer[0]["message"].is_null() ? Sql("SELECT (queen.schedule_bytes(") : Sql("SELECT (queen.schedule("))
-			.value(plan.queue)
-			.sql(timer[0]["message"].is_null() ? Sql(", timer_key, payload") : Sql(", timer_key, message"))
-			.sql(", delay => '0', partition => partition, headers => headers)).verdict")
-			.append(from_timer(plan, key));
+	plan.statement = Statement(
+		"SELECT (queen.$1($2, timer_key, $3, delay => '0', partition => partition, headers => headers)).verdict$4",
+		is_bytes ? Sql("schedule_bytes") : Sql("schedule"), plan.queue, is_bytes ? Sql("payload") : Sql("message"),
+		from_timer(plan, key));
 	/* "scheduled" means that the timer has fired meanwhile, and this second one is rolled back if it can be */
 	plan.judge = [key, is_committed = plan.connection.spans_cluster()](const Result &result) {
 		if (is_committed && !result.empty() && result.value().view() == "scheduled")
@@ -228,15 +196,26 @@ plan_run_cron(Plan &plan)
 }
 
 void
-plan_pause_cron(Plan &plan)
+plan_pause_or_resume_cron(Plan &plan)
 {
-	switch_rule(plan, true);
-}
+	const bool pauses = plan.action == "pause-cron";
+	const std::string key = plan.required("timer");
 
-void
-plan_resume_cron(Plan &plan)
-{
-	switch_rule(plan, false);
+	plan.title = fmt::format("{} a cron rule of queue {}", pauses ? "Pause" : "Resume", in_quotes(plan.queue));
+	plan.verb = pauses ? "Pause the rule" : "Resume the rule";
+	plan.effect = pauses ? "It sends nothing until it is resumed, even if a deployment declares it again."
+						 : "It goes on with its next time. The runs in between are not made up.";
+	if (plan.is_preview)
+		look_at(plan, key, true);
+	plan.statement = plan.call(pauses ? Sql("pause_cron") : Sql("resume_cron")).sql(", $1)", key);
+	plan.judge = [=](const Result &result) {
+		if (result.value().view() == "absent")
+			return unchanged(no_rule(key));
+		if (result.value().view() == "kept")
+			return Outcome{true,
+						   fmt::format("The cron rule {} is {} paused.", in_quotes(key), pauses ? "already" : "not")};
+		return changed(1, fmt::format("{} the cron rule {}.", pauses ? "Paused" : "Resumed", in_quotes(key)));
+	};
 }
 
 void

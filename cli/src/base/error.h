@@ -4,6 +4,7 @@
 #ifndef QUEEN_CLI_BASE_ERROR_H
 #define QUEEN_CLI_BASE_ERROR_H
 
+#include <algorithm>
 #include <stdexcept>
 #include <string>
 
@@ -22,6 +23,8 @@ enum class ExitStatus
 	interrupted = 130,
 };
 
+using Sqlstates = std::initializer_list<std::string_view>;
+
 /* The texts may contain anything; the caller must escape them for display. */
 class Error : public std::runtime_error
 {
@@ -29,6 +32,13 @@ class Error : public std::runtime_error
 	explicit Error(const std::string &message, std::string advice = {}, ExitStatus exit_status = ExitStatus::failed)
 		: std::runtime_error(message), hint(std::move(advice)), status(exit_status)
 	{
+	}
+
+	/* Has the server raised one of these SQLSTATEs, or classes of them? */
+	bool
+	is(Sqlstates codes) const
+	{
+		return std::ranges::any_of(codes, [&](std::string_view code) { return sqlstate.starts_with(code); });
 	}
 
 	std::string detail;

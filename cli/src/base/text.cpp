@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <bit>
 #include <cassert>
-#include <cstdio>
+#include <fmt/format.h>
 
 #include "../../../src/core/error_headlines.h"
 
@@ -15,15 +15,6 @@ namespace queen::cli
 
 namespace
 {
-
-void
-append_escape(std::string &out, const char *format, char32_t character)
-{
-	char escape[16];
-
-	std::snprintf(escape, sizeof(escape), format, static_cast<unsigned>(character));
-	out += escape;
-}
 
 /* Copy text, except that replace(character, bytes) appends for all but printable ASCII, and for quotes if asked. */
 template <bool quotes, typename Replace>
@@ -87,13 +78,13 @@ for_terminal(std::string_view text, bool keep_newlines)
 
 	append_replaced<false>(out, text, [&](char32_t character, std::string_view bytes) {
 		if (character == invalid_character)
-			append_escape(out, "\\x%02x", static_cast<unsigned char>(bytes[0]));
+			out += fmt::format("\\x{:02x}", static_cast<unsigned char>(bytes[0]));
 		else if (!is_control(character) || (keep_newlines && (character == '\n' || character == '\t')))
 			out += bytes;
 		else if (character == '\n' || character == '\t' || character == '\r')
 			out += character == '\n' ? "\\n" : character == '\t' ? "\\t" : "\\r";
 		else
-			append_escape(out, character < 0x80 ? "\\x%02x" : "\\u%04x", character);
+			out += fmt::format(fmt::runtime(character < 0x80 ? "\\x{:02x}" : "\\u{:04x}"), unsigned{character});
 	});
 	return out;
 }
@@ -108,7 +99,7 @@ append_json_string(std::string &out, std::string_view text)
 		else if (character == '\n')
 			out += "\\n";
 		else if (character == invalid_character || is_control(character))
-			append_escape(out, "\\u%04x", character == invalid_character ? 0xfffd : character);
+			out += fmt::format("\\u{:04x}", character == invalid_character ? 0xfffdU : unsigned{character});
 		else
 			out += bytes;
 	});
@@ -123,7 +114,7 @@ append_json_value(std::string &out, std::string_view json)
 		if (character < ' ')
 			out += ' ';
 		else if (character == invalid_character || is_control(character))
-			append_escape(out, "\\u%04x", character == invalid_character ? 0xfffd : character);
+			out += fmt::format("\\u{:04x}", character == invalid_character ? 0xfffdU : unsigned{character});
 		else
 			out += bytes;
 	});
@@ -134,6 +125,16 @@ without_blanks(std::string_view text)
 {
 	text.remove_prefix(std::min(text.find_first_not_of(" \t\r\n"), text.size()));
 	return text.substr(0, text.find_last_not_of(" \t\r\n") + 1);
+}
+
+std::vector<std::string>
+words_in(std::string_view text, std::string_view separators)
+{
+	std::vector<std::string> words;
+
+	for (size_t at = 0; (at = text.find_first_not_of(separators, at)) != text.npos; at += words.back().size())
+		words.emplace_back(text.substr(at, text.find_first_of(separators, at) - at));
+	return words;
 }
 
 std::string

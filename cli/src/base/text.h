@@ -4,8 +4,11 @@
 #ifndef QUEEN_CLI_BASE_TEXT_H
 #define QUEEN_CLI_BASE_TEXT_H
 
+#include <charconv>
+#include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace queen::cli
 {
@@ -26,6 +29,20 @@ take_prefix(std::string_view &text, char prefix)
 
 /* Without the white space at its ends. */
 std::string_view without_blanks(std::string_view text);
+
+/* The parts between the separators, without the empty ones. */
+std::vector<std::string> words_in(std::string_view text, std::string_view separators = " \t\r\n");
+
+/* Nothing unless the whole text is a number of this type. */
+template <typename Number>
+std::optional<Number>
+parsed(std::string_view text)
+{
+	Number number = 0;
+	const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+
+	return error == std::errc() && end == text.data() + text.size() ? std::optional(number) : std::nullopt;
+}
 
 /* Only the letters of ASCII change. */
 std::string lower_case(std::string_view text);

@@ -3,6 +3,7 @@
  */
 #include "command/command.h"
 
+#include <fmt/format.h>
 #include <getopt.h>
 #include <unistd.h>
 
@@ -12,6 +13,7 @@
 #include <cstdio>
 
 #include "base/signals.h"
+#include "base/text.h"
 
 namespace queen::cli
 {
@@ -189,16 +191,11 @@ std::int64_t
 Arguments::integer(const char *option, std::int64_t otherwise, std::int64_t least, std::int64_t most) const
 {
 	const std::string value = text(option).value_or("");
-	std::int64_t number = 0;
-	const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), number);
+	const std::optional<std::int64_t> number = parsed<std::int64_t>(value);
 
-	if (!has(option))
-		return otherwise;
-	if (error != std::errc() || *end != '\0' || number < least || number > most)
-		throw bad_value(option, value,
-						"It must be a whole number from " + std::to_string(least) + " to " + std::to_string(most) +
-							".");
-	return number;
+	if (has(option) && (!number || number < least || number > most))
+		throw bad_value(option, value, fmt::format("It must be a whole number from {} to {}.", least, most));
+	return number.value_or(otherwise);
 }
 
 std::chrono::milliseconds
@@ -225,15 +222,10 @@ std::string
 Arguments::choice(const char *option, std::initializer_list<const char *> valid) const
 {
 	std::string value = text(option).value_or(*valid.begin());
-	std::string list;
 
-	for (const char *word : valid)
-	{
-		if (value == word)
-			return value;
-		(list += list.empty() ? "" : ", ") += word;
-	}
-	throw bad_value(option, value, "Valid values are " + list + ".");
+	if (std::ranges::count(valid, value) == 0)
+		throw bad_value(option, value, fmt::format("Valid values are {}.", fmt::join(valid, ", ")));
+	return value;
 }
 
 void

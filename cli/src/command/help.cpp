@@ -3,7 +3,7 @@
  */
 #include "command/help.h"
 
-#include <sstream>
+#include "base/text.h"
 
 namespace queen::cli
 {
@@ -19,11 +19,10 @@ constexpr size_t command_width = 14;
 std::string
 wrapped(std::string head, const std::string &text, size_t indent)
 {
-	std::istringstream words(text);
 	std::string out;
 	std::string line = std::move(head);
 
-	for (std::string word; words >> word;)
+	for (const std::string &word : words_in(text))
 	{
 		const bool is_first = out.empty() && !line.empty() && line.back() != ' ';
 
@@ -76,11 +75,10 @@ help_overview()
 std::string
 help_of(const Command &command)
 {
-	std::istringstream description(command.description);
 	std::string out = std::string("Usage:\n  queen ") + command.name + " [OPTION]... " + command.operands + "\n";
 
-	for (std::string paragraph; std::getline(description, paragraph);)
-		out += paragraph.empty() ? "" : "\n" + wrapped("", paragraph, 0);
+	for (const std::string &paragraph : words_in(command.description, "\n"))
+		out += "\n" + wrapped("", paragraph, 0);
 	out += list_of("Options", command.options) + list_of("Connection options", common_options());
 	out += command.examples.empty() ? "" : "\nExamples:\n";
 	for (const Example &example : command.examples)

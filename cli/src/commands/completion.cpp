@@ -67,9 +67,8 @@ queues_beginning(const Arguments &typed, const std::string &prefix)
 
 	connection.on_notice = [](bool, const Error &) {};
 	connection.time_limit = std::chrono::seconds(2);
-	for (const Row row : connection.run(Statement("SELECT queue FROM queen.describe_queues() WHERE starts_with(queue, ")
-											.value(prefix)
-											.sql(") ORDER BY 1 LIMIT 1000")))
+	for (const Row row : connection.run(
+			 "SELECT queue FROM queen.describe_queues() WHERE starts_with(queue, $1) ORDER BY 1 LIMIT 1000", prefix))
 		if (row[0].view() == for_terminal(row[0].view()))
 			names.push_back(row[0].text());
 	return names;

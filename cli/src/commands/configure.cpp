@@ -13,10 +13,10 @@ void
 show_options(Steering &steering)
 {
 	const std::string &queue = steering.parameters["queue"];
-	const Result options = steering.connection().run(
-		Statement("SELECT key AS option, value, value #>> '{}' AS _value, source FROM queen.describe_queues(")
-			.value(queue)
-			.sql(") q, queen.list_options(q.queue) o (key) ORDER BY key"));
+	const Result options =
+		steering.connection().run("SELECT key AS option, value, value #>> '{}' AS _value, source "
+								  "FROM queen.describe_queues($1) q, queen.list_options(q.queue) o (key) ORDER BY key",
+								  queue);
 
 	if (options.empty())
 		throw Error("queue \"" + queue + "\" does not exist, or this role may not see it",

@@ -43,11 +43,10 @@ types_of_causes(const DeadSelection &selection)
 
 	if (filters.size() > filters.count("cause"))
 		return Statement("(SELECT NULL::text AS cause, NULL::text[] AS types) t");
-	return Statement("(SELECT cause, array_agg(type ORDER BY count DESC, type) AS types FROM queen.list_job_causes(")
-		.value(selection.queue)
-		.sql(", 'dead') WHERE type IS NOT NULL AND (SELECT kind = 'work' FROM queen.describe_queues(")
-		.value(selection.queue)
-		.sql(")) GROUP BY cause) t");
+	return Statement("(SELECT cause, array_agg(type ORDER BY count DESC, type) AS types "
+					 "FROM queen.list_job_causes($1, 'dead') WHERE type IS NOT NULL "
+					 "AND (SELECT kind = 'work' FROM queen.describe_queues($1)) GROUP BY cause) t",
+					 selection.queue);
 }
 
 void
@@ -73,13 +72,11 @@ show_causes(Steering &steering, std::int64_t limit)
 
 		for (size_t i = first; i < std::min(all.size(), first + queues_in_a_statement); i++)
 			query.sql(i == first ? Sql("SELECT ") : Sql(" UNION ALL SELECT "))
-				.value(all[i].queue)
-				.sql("::text AS queue, *, coalesce(cause, '(other causes)') AS _cause, "
-					 "types[1] || coalesce(' +' || nullif(cardinality(types) - 1, 0), '') AS _types FROM (")
-				.append(all[i].causes(connection, std::min<std::int64_t>(limit, INT32_MAX), INT32_MAX))
-				.sql(") c LEFT JOIN ")
-				.append(types_of_causes(all[i]))
-				.sql(" USING (cause)");
+				.sql("$1::text AS queue, *, coalesce(cause, '(other causes)') AS _cause, "
+					 "types[1] || coalesce(' +' || nullif(cardinality(types) - 1, 0), '') AS _types "
+					 "FROM ($2) c LEFT JOIN $3 USING (cause)",
+					 all[i].queue, all[i].causes(connection, std::min<std::int64_t>(limit, INT32_MAX), INT32_MAX),
+					 types_of_causes(all[i]));
 		printer.print(connection.run(query.sql(" ORDER BY queue, count DESC, cause")));
 	}
 	if (printer.count == 0)
@@ -95,22 +92,19 @@ show_letters_by_id(Steering &steering)
 	std::vector<std::string> ids;
 	Pager pager;
 
-	for (const Row row : connection.run(
-			 Statement("SELECT dead_id ").append(dead_letters_by_id(queue, ids_in(steering.parameters["id"])))))
+	for (const Row row :
+		 connection.run("SELECT dead_id $1", dead_letters_by_id(queue, ids_in(steering.parameters["id"]))))
 		ids.push_back(row[0].text());
 	if (ids.empty())
 		throw Error("there is no such dead letter in queue \"" + queue + "\"");
 	for (auto from = ids.begin(); from != ids.end();)
 	{
 		const auto to = from + std::min<std::ptrdiff_t>(pager.rows, ids.end() - from);
-		const Statement own = Statement().value(queue).sql("::text AS queue, * ");
+		const Statement own = Statement("$1::text AS queue, * ", queue);
 		const bool is_table = steering.format == RowFormat::table;
-		const Result page = pager.run(connection, Statement("SELECT ")
-													  .append(is_table ? full_content() : own)
-													  .sql(", ")
-													  .append(is_table ? own : full_content())
-													  .sql(" ")
-													  .append(dead_letters_by_id(queue, {from, to})));
+		const Result page =
+			pager.run(connection, Statement("SELECT $1, $2 $3", is_table ? full_content() : own,
+											is_table ? own : full_content(), dead_letters_by_id(queue, {from, to})));
 
 		if (is_table && from != ids.begin())
 			write_output("\n");

@@ -23,15 +23,11 @@ show_limits(Steering &steering, const OptionalText &key)
 	do
 	{
 		const Result page = steering.connection().run(
-			Statement(
-				"SELECT key, options -> 'max_in_flight_per_key' AS max_in_flight, options -> 'rate_limit_per_key' AS rate_limit, "
-				"(options ->> 'rate_interval_per_key')::interval AS rate_interval, changed_at, resume_after AS _after "
-				"FROM queen.list_key_limits(")
-				.value(steering.parameters["queue"])
-				.named("key", key)
-				.named("after", after)
-				.named("max_rows", page_size)
-				.sql(")"));
+			"SELECT key, options -> 'max_in_flight_per_key' AS max_in_flight, "
+			"options -> 'rate_limit_per_key' AS rate_limit, "
+			"(options ->> 'rate_interval_per_key')::interval AS rate_interval, changed_at, "
+			"resume_after AS _after FROM queen.list_key_limits($1, key => $2, after => $3, max_rows => $4)",
+			steering.parameters["queue"], key, after, page_size);
 
 		printer.print(page);
 		after = page.size() == page_size ? page[page_size - 1]["_after"].optional() : std::nullopt;

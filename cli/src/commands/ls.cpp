@@ -113,10 +113,10 @@ list_queues(Connection &db, const Arguments &arguments)
 void
 list_groups(Connection &db, const Arguments &arguments, const std::string &queue)
 {
-	print_pages(
-		arguments, "consumer groups", group_columns(), nullptr, [&](Pager &, const OptionalText &, std::int64_t) {
-			return run_with_right(db, "admin", Statement("SELECT * FROM queen.list_groups(").value(queue).sql(")"));
-		});
+	print_pages(arguments, "consumer groups", group_columns(), nullptr,
+				[&](Pager &, const OptionalText &, std::int64_t) {
+					return run_with_right(db, "admin", Statement("SELECT * FROM queen.list_groups($1)", queue));
+				});
 }
 
 void
@@ -133,17 +133,16 @@ list_partitions(Connection &db, const Arguments &arguments, const std::string &q
 									   {"lag"},
 									   {"oldest_at", Show::age, Keep::always, "oldest"},
 									   {"state", Show::state}});
-	print_pages(arguments, "partitions", columns, "_after",
-				[&](Pager &pager, const OptionalText &after, std::int64_t max_rows) {
-					return pager.run(
-						db, Statement("SELECT partition, first_offset, end_offset, messages, newest_at, committed, "
-									  "lag, oldest_at, state, resume_after AS _after FROM queen.list_partitions(")
-								.value(queue)
-								.named("consumer_group", arguments.text("group"))
-								.named("after", after)
-								.named("max_rows", max_rows)
-								.sql(")"));
-				});
+	print_pages(
+		arguments, "partitions", columns, "_after",
+		[&](Pager &pager, const OptionalText &after, std::int64_t max_rows) {
+			return pager.run(
+				db,
+				Statement("SELECT partition, first_offset, end_offset, messages, newest_at, committed, lag, oldest_at, "
+						  "state, resume_after AS _after "
+						  "FROM queen.list_partitions($1, consumer_group => $2, after => $3, max_rows => $4)",
+						  queue, arguments.text("group"), after, max_rows));
+		});
 }
 
 void
@@ -171,9 +170,9 @@ list_schedules(Connection &db, const Arguments &arguments, const std::string &qu
 				"timer_key", [&](Pager &pager, const OptionalText &after, std::int64_t max_rows) {
 					Statement page(start);
 
-					page.value(queue).named("after_key", after).named("max_rows", max_rows).sql(")");
+					page.sql("$1, after_key => $2, max_rows => $3)", queue, after, max_rows);
 					if (of_timers)
-						page.sql(" t LEFT JOIN queen.peek_timer(").value(queue).sql(", t.timer_key) p ON true) m");
+						page.sql(" t LEFT JOIN queen.peek_timer($1, t.timer_key) p ON true) m", queue);
 					return pager.run(db, page);
 				});
 }

@@ -10,7 +10,6 @@
 #include "output/shell.h"
 #include "output/terminal.h"
 #include "output/units.h"
-#include "output/values.h"
 #include "queries/flows.h"
 #include "queries/statistics.h"
 #include "queries/waits.h"
@@ -113,9 +112,8 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 	std::vector<Detail> details;
 
 	if (is_log)
-		details.push_back({"groups", "Consumer groups", group_columns(), [&] {
-							   return db.run(Statement("SELECT * FROM queen.list_groups(").value(queue).sql(")"));
-						   }});
+		details.push_back({"groups", "Consumer groups", group_columns(),
+						   [&] { return db.run("SELECT * FROM queen.list_groups($1)", queue); }});
 	if (is_log)
 		details.push_back({"blocked_partitions",
 						   "Blocked partitions",
@@ -151,10 +149,9 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 						   "Keys with limits of their own",
 						   {{"key", Show::whole}, {"options"}, {"changed_at", Show::age, Keep::if_room, "changed"}},
 						   [&] {
-							   return db.run(Statement("SELECT key, options, changed_at FROM queen.list_key_limits(")
-												 .value(queue)
-												 .named("max_rows", section_rows + 1)
-												 .sql(")"));
+							   return db.run(
+								   "SELECT key, options, changed_at FROM queen.list_key_limits($1, max_rows => $2)",
+								   queue, section_rows + 1);
 						   },
 						   {},
 						   true});
@@ -421,22 +418,15 @@ print_content(const Row &row)
 }
 
 std::string
-id_at_offset(Connection &db, const Arguments &arguments)
+chosen_id(Connection &db, const Arguments &arguments)
 {
 	const std::string partition = arguments.text("partition").value_or("Default");
 	const std::int64_t offset = arguments.integer("offset", 0, 0, INT64_MAX);
-	const Result found = run_with_right(db, "consumer",
-										Statement("SELECT message_id FROM queen.peek(")
-											.value(arguments.operands[0])
-											.named("partition", partition)
-											.named("from_offset", offset)
-											.sql(", max_messages => 1) WHERE msg_offset = ")
-											.value(offset));
 
-	if (found.empty())
-		throw Error(fmt::format("partition \"{}\" has no message at offset {}", partition, offset),
-					"\"queen ls QUEUE --partitions\" shows the offsets that are retained.");
-	return found.value().text();
+	if (const OptionalText id = id_at_offset(db, arguments.operands[0], partition, offset))
+		return *id;
+	throw Error(fmt::format("partition \"{}\" has no message at offset {}", partition, offset),
+				"\"queen ls QUEUE --partitions\" shows the offsets that are retained.");
 }
 
 ExitStatus
@@ -487,7 +477,7 @@ show(const Arguments &arguments)
 	const auto db = arguments.connect();
 
 	if (arguments.has("offset"))
-		id = id_at_offset(*db, arguments);
+		id = chosen_id(*db, arguments);
 	if (!id)
 	{
 		/* a role that is limited to some queues may not even ask about other names */

@@ -25,22 +25,18 @@ Statement
 problems_of(const std::set<std::string> &queues)
 {
 	Statement statement(
-		"SELECT severity, code, tenant, queue, consumer_group, since, message, detail, hint, tenant <> ");
+		"SELECT severity, code, tenant, queue, consumer_group, since, message, detail, hint, "
+		"tenant <> $1 AS _is_foreign, subject AS _subject, message_id AS _message_id, dismissed AS _dismissed FROM ",
+		queries::own_tenant);
 
-	statement.sql(queries::own_tenant)
-		.sql(" AS _is_foreign, subject AS _subject, message_id AS _message_id, dismissed AS _dismissed FROM ");
 	if (queues.empty())
-		return statement.sql("queen.stat_problems(max_rows => 2147483647")
-			.named("options", queries::all_problems)
-			.sql(")");
+		return statement.sql("queen.stat_problems(max_rows => 2147483647, options => $1)", queries::all_problems);
 	/* each call also returns the problems of the database */
-	return statement.sql("unnest(")
-		.array(std::vector(queues.begin(), queues.end()))
-		.sql("::text[]) WITH ORDINALITY q (name, n), queen.stat_problems(q.name, 2147483647")
-		.named("options", queries::all_problems)
-		.sql(") WITH ORDINALITY p "
-			 "WHERE p.queue IS NOT NULL OR q.n = 1 "
-			 "ORDER BY dismissed, array_position('{critical,warning}', severity), q.n, p.ordinality");
+	return statement.sql("unnest($1::text[]) WITH ORDINALITY q (name, n), "
+						 "queen.stat_problems(q.name, 2147483647, options => $2) WITH ORDINALITY p "
+						 "WHERE p.queue IS NOT NULL OR q.n = 1 "
+						 "ORDER BY dismissed, array_position('{critical,warning}', severity), q.n, p.ordinality",
+						 std::vector(queues.begin(), queues.end()), queries::all_problems);
 }
 
 Result
@@ -244,13 +240,11 @@ ExitStatus
 report_update(Connection &connection, const UpdateNeeded &update, RowFormat format, const std::string &fail_on)
 {
 	const Result problem = connection.run(
-		Statement("SELECT 'critical' AS severity, 'update_needed' AS code, NULL::uuid AS tenant, NULL AS queue, "
-				  "NULL AS consumer_group, NULL::timestamptz AS since, ")
-			.value("The " + std::string(update.what()))
-			.sql("::text AS message, 'Until the update, the queues are not examined, "
-				 "and the other commands do not work.' AS detail, ")
-			.value(update.hint)
-			.sql("::text AS hint"));
+		"SELECT 'critical' AS severity, 'update_needed' AS code, NULL::uuid AS tenant, NULL AS queue, "
+		"NULL AS consumer_group, NULL::timestamptz AS since, $1::text AS message, "
+		"'Until the update, the queues are not examined, and the other commands do not work.' AS detail, "
+		"$2::text AS hint",
+		"The " + std::string(update.what()), update.hint);
 
 	try
 	{

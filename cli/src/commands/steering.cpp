@@ -154,8 +154,7 @@ Steering::read_ids(bool of_dead_letters)
 	size_t bytes = 0;
 	std::string ids;
 	const auto flush = [&] {
-		for (const Row row :
-			 connection().run(Statement("SELECT ").sql(id).sql(" FROM unnest(").array(rows).sql("::json[]) j")))
+		for (const Row row : connection().run("SELECT $1 FROM unnest($2::json[]) j", id, rows))
 		{
 			if (row[0].is_null())
 				throw UsageError("a row on standard input has no message_id");

@@ -72,15 +72,11 @@ print_history(const Arguments &arguments, std::int64_t period)
 	const auto db = arguments.connect();
 	const Result steps = queries::run_with_right(
 		*db, "reader",
-		Statement("SELECT *, to_char(start_at, 'YYYY-MM-DD HH24:MI') AS _time FROM queen.stat_history(")
-			.value_or_null(arguments.operand(0))
-			.named("consumer_group", arguments.text("group"))
-			.named("type", arguments.text("type"))
-			.named("period", fmt::format("{} minutes", period))
-			.named("until", time_option(*db, arguments, "until"))
-			.sql(", tenant => ")
-			.sql(queries::own_tenant)
-			.sql(")"));
+		Statement("SELECT *, to_char(start_at, 'YYYY-MM-DD HH24:MI') AS _time "
+				  "FROM queen.stat_history($1, consumer_group => $2, type => $3, period => $4, "
+				  "until => $5, tenant => $6)",
+				  arguments.operand(0), arguments.text("group"), arguments.text("type"),
+				  fmt::format("{} minutes", period), time_option(*db, arguments, "until"), queries::own_tenant));
 
 	bool is_any_known = false;
 
@@ -122,17 +118,13 @@ throughput(const Arguments &arguments)
 	if (is_in_quarters)
 		until = db->run(Statement("SELECT date_bin('15 min', now(), 'epoch') + '15 min' AS until"))[0]["until"].text();
 
-	const Result steps =
-		queries::run_with_right(*db, "reader",
-								Statement("SELECT *, to_char(start_at, 'HH24:MI') AS _time FROM queen.throughput(")
-									.value_or_null(arguments.operand(0))
-									.named("consumer_group", arguments.text("group"))
-									.named("period", fmt::format("{} minutes", period))
-									.named("step", fmt::format("{} minutes", step))
-									.named("until", until)
-									.sql(", tenant => ")
-									.sql(queries::own_tenant)
-									.sql(is_in_quarters ? Sql(") WHERE start_at <= clock_timestamp()") : Sql(")")));
+	const Result steps = queries::run_with_right(
+		*db, "reader",
+		Statement("SELECT *, to_char(start_at, 'HH24:MI') AS _time "
+				  "FROM queen.throughput($1, consumer_group => $2, period => $3, step => $4, until => $5, tenant => $6",
+				  arguments.operand(0), arguments.text("group"), fmt::format("{} minutes", period),
+				  fmt::format("{} minutes", step), until, queries::own_tenant)
+			.sql(is_in_quarters ? Sql(") WHERE start_at <= clock_timestamp()") : Sql(")")));
 
 	bool has_begun = format != RowFormat::table;
 

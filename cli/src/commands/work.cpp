@@ -4,7 +4,6 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include <charconv>
 #include <cstring>
 #include <ctime>
 #include <set>
@@ -145,11 +144,13 @@ std::optional<int>
 pace_of_environment()
 {
 	const char *text = std::getenv("QUEEN_PACE");
-	int pace = -1;
 
 	if (text == nullptr || *text == '\0')
 		return std::nullopt;
-	if (*std::from_chars(text, text + std::strlen(text), pace).ptr != '\0' || pace < 0 || pace > 1000)
+
+	const std::optional<int> pace = parsed<int>(text);
+
+	if (!pace || pace < 0 || pace > 1000)
 		throw UsageError(fmt::format("invalid value \"{}\" for QUEEN_PACE", text),
 						 "Give a number of milliseconds from 0 to 1000.");
 	return pace;

@@ -15,13 +15,13 @@ namespace
 void
 list_processes(Connection &db, RowFormat format, const OptionalText &queue)
 {
-	Statement query("SELECT *, array_to_string(queues, ', ') AS _queues FROM ");
+	Statement query(
+		"SELECT *, array_to_string(queues, ', ') AS _queues FROM $1.pg_stat_queen_app_workers WHERE tenant = $2",
+		db.schema(), queries::own_tenant);
 
-	query.sql(db.spans_cluster() ? Sql("queen_cluster") : Sql("queen"));
-	query.sql(".pg_stat_queen_app_workers WHERE tenant = ").sql(queries::own_tenant);
 	/* a long list of queues is cut, and may have this one */
 	if (queue)
-		query.sql(" AND (queue_count > cardinality(queues) OR ").value(*queue).sql(" = ANY (queues))");
+		query.sql(" AND (queue_count > cardinality(queues) OR $1 = ANY (queues))", *queue);
 
 	const Result rows = queries::run_with_right(db, "reader", query.sql(" ORDER BY host, pid"));
 
@@ -63,7 +63,7 @@ print_handlers(RowFormat format, const Result &rows)
 void
 list_handlers(Connection &db, RowFormat format, const OptionalText &queue)
 {
-	const Result rows = queries::handlers(db, queue);
+	const Result rows = queries::run_with_right(db, "reader", queries::select_handlers(db, queue));
 
 	if (rows.empty() && queue && queries::queue_stats(db, {queue}).empty())
 		throw queries::no_such_queue(*queue);
@@ -72,32 +72,13 @@ list_handlers(Connection &db, RowFormat format, const OptionalText &queue)
 		note("No handlers are declared.");
 }
 
-ExitStatus
-workers(const Arguments &arguments)
+void
+list_sessions(Connection &db, RowFormat format, const OptionalText &queue)
 {
-	const RowFormat format = row_format(arguments);
-	const OptionalText queue = arguments.operand(0);
-
-	if (arguments.has("handlers") && arguments.has("processes"))
-		throw UsageError("options --handlers and --processes cannot be used together");
-
-	const auto db = arguments.connect();
-
-	if (arguments.has("handlers"))
-	{
-		queries::needing_right("reader", [&] { list_handlers(*db, format, queue); });
-		return ExitStatus::ok;
-	}
-	if (arguments.has("processes"))
-	{
-		list_processes(*db, format, queue);
-		return ExitStatus::ok;
-	}
-
 	const Result rows = queries::run_with_right(
-		*db, "reader", queries::select_workers(*db, queue).sql(" ORDER BY queue, consumer_group, pid"));
+		db, "reader", queries::select_workers(db, queue).sql(" ORDER BY queue, consumer_group, pid"));
 
-	if (rows.empty() && queue && queries::queue_stats(*db, {queue}).empty())
+	if (rows.empty() && queue && queries::queue_stats(db, {queue}).empty())
 		throw queries::no_such_queue(*queue);
 	print_rows(format, rows,
 			   {{"queue"},
@@ -113,8 +94,8 @@ workers(const Arguments &arguments)
 				{"role", Show::by_type, Keep::if_room}});
 	/* programs expect rows of one kind */
 	if (format != RowFormat::table)
-		return ExitStatus::ok;
-	if (const std::optional<Result> handlers = queries::visible_handlers(*db, queue); !handlers)
+		return;
+	if (const std::optional<Result> handlers = queries::visible_handlers(db, queue); !handlers)
 		note("This role may not see handlers.");
 	else if (!handlers->empty())
 	{
@@ -122,9 +103,21 @@ workers(const Arguments &arguments)
 		print_handlers(format, *handlers);
 	}
 	else if (rows.empty())
-		note(!db->spans_cluster() && db->run("SELECT pg_is_in_recovery()").value().boolean()
+		note(!db.spans_cluster() && db.run("SELECT pg_is_in_recovery()").value().boolean()
 				 ? "This server is a standby; the workers are on the primary."
 				 : "No workers are known. They are tracked only if queen is in shared_preload_libraries.");
+}
+
+ExitStatus
+workers(const Arguments &arguments)
+{
+	const RowFormat format = row_format(arguments);
+	const auto list = arguments.has("handlers")	   ? list_handlers
+					  : arguments.has("processes") ? list_processes
+												   : list_sessions;
+
+	arguments.at_most_one_of({"handlers", "processes"});
+	list(*arguments.connect(), format, arguments.operand(0));
 	return ExitStatus::ok;
 }
 

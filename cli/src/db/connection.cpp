@@ -3,7 +3,9 @@
  */
 #include "db/connection.h"
 
+#include <iomanip>
 #include <poll.h>
+#include <sstream>
 #include <sys/socket.h>
 
 #include <fmt/format.h>
@@ -264,7 +266,7 @@ Connection::check_extension() const
 bool
 is_node_failure(const Error &error)
 {
-	return error.sqlstate.starts_with("08") || error.sqlstate == "55000";
+	return error.is(node_failures);
 }
 
 void
@@ -329,19 +331,12 @@ Connection::server_encoding() const
 Statement
 Connection::left(Sql text, int length) const
 {
-	Statement cut = Statement("left(").sql(text).sql(", ").value(length).sql(")");
+	Statement cut = Statement("left($1, $2)", text, length);
 
 	if (server_encoding() != "SQL_ASCII")
 		return cut;
-	return Statement("regexp_replace(")
-		.append(cut)
-		.sql(R"(, E'([\\xc2-\\xf4]|[\\xe0-\\xf4][\\x80-\\xbf]|[\\xf0-\\xf4][\\x80-\\xbf]{2})$', ''))");
-}
-
-void
-Connection::send(const Statement &statement, Format format)
-{
-	send(statement, format, nullptr);
+	return Statement(
+		R"(regexp_replace($1, E'([\\xc2-\\xf4]|[\\xe0-\\xf4][\\x80-\\xbf]|[\\xf0-\\xf4][\\x80-\\xbf]{2})$', ''))", cut);
 }
 
 void
@@ -397,12 +392,6 @@ Connection::await_result()
 		}
 	}
 	return interrupted;
-}
-
-Result
-Connection::receive()
-{
-	return receive({});
 }
 
 Result
@@ -486,10 +475,19 @@ Connection::run_prepared(const Statement &statement)
 	return run(statement);
 }
 
-Result
-Connection::run(Sql sql)
+std::optional<Result>
+Connection::try_run(Sqlstates expected, const Statement &statement)
 {
-	return run(Statement(sql));
+	try
+	{
+		return run(statement);
+	}
+	catch (const Error &error)
+	{
+		if (!error.is(expected))
+			throw;
+		return std::nullopt;
+	}
 }
 
 bool
@@ -522,7 +520,7 @@ Connection::options_for_node(std::map<std::string, std::string> keywords) const
 {
 	static const std::set<std::string_view> of_the_proxy = {"host",	  "hostaddr", "port",
 															"dbname", "service",  "target_session_attrs"};
-	std::string text;
+	std::ostringstream text;
 
 	for (const auto &[keyword, value] : keywords_of(get()))
 	{
@@ -539,16 +537,11 @@ Connection::options_for_node(std::map<std::string, std::string> keywords) const
 						 {"port", ""},
 						 {"target_session_attrs", "any"}});
 	for (const auto &[keyword, value] : keywords)
-	{
-		text += keyword + "='";
-		for (const char byte : value)
-			(text += byte == '\'' || byte == '\\' ? "\\" : "") += byte;
-		text += "' ";
-	}
+		text << keyword << '=' << std::quoted(value, '\'') << ' ';
 
 	ConnectionOptions options;
 
-	options.dbname = text;
+	options.dbname = text.str();
 	options.is_local = true;
 	return options;
 }

@@ -68,7 +68,9 @@ class UpdateNeeded : public Error
 	using Error::Error;
 };
 
-/* Is this how a proxy says that a node is away, or refuses all calls? */
+/* How a proxy says that a node is away, or refuses all calls. */
+const Sqlstates node_failures = {"08", "55000"};
+
 bool is_node_failure(const Error &error);
 
 enum class Format
@@ -87,17 +89,25 @@ class Connection
 
 	/* Throws Error with the server's SQLSTATE, ConnectionError, or Interrupted. */
 	Result run(const Statement &statement, Format format = Format::text);
-	Result run(Sql sql);
+
+	template <typename... Values>
+	Result
+	run(Sql sql, const Values &...values)
+	{
+		return run(Statement(sql, values...));
+	}
+
+	/* Like run, but returns nothing if the server raises one of the expected errors. */
+	std::optional<Result> try_run(Sqlstates expected, const Statement &statement);
 
 	/* Like run outside a transaction, for a statement that is repeated: it is prepared if is_direct. */
 	Result run_prepared(const Statement &statement);
 
 	/* The two halves of run, so that the caller can work meanwhile. */
-	void send(const Statement &statement, Format format = Format::text);
-	Result receive();
+	void send(const Statement &statement, Format format = Format::text, const char *prepared_name = nullptr);
 
-	/* Pass each row on as it arrives, and keep none. If on_row throws, only a Transaction's end may follow. */
-	Result receive(const std::function<void(const Result &)> &on_row);
+	/* With on_row, pass each row on as it arrives, and keep none. If on_row throws, only a Transaction's end may follow. */
+	Result receive(const std::function<void(const Result &)> &on_row = {});
 
 	/* Throws Error if the database lacked the extension when the connection was made, or UpdateNeeded. */
 	void check_extension() const;
@@ -113,6 +123,13 @@ class Connection
 
 	/* A proxy, with the option of this name. Each call then commits on its node, whatever a Transaction does. */
 	bool spans_cluster() const;
+
+	/* queen_cluster on a proxy, or else queen: for views, and where spans_cluster does not rename a function. */
+	Sql
+	schema() const
+	{
+		return is_proxy_ ? Sql("queen_cluster") : Sql("queen");
+	}
 
 	/* A warning if this is only a node of a cluster, unless is_local asked for that. */
 	const std::optional<Error> &only_a_node() const;
@@ -162,7 +179,6 @@ class Connection
 	void look_at_cluster(const ConnectionOptions &options, std::string_view cluster_version);
 	[[noreturn]] void throw_lost();
 	[[noreturn]] void throw_error(const Result &result);
-	void send(const Statement &statement, Format format, const char *prepared_name);
 	bool await_result();
 
 	std::unique_ptr<PGconn, void (*)(PGconn *)> connection_;

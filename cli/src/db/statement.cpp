@@ -3,7 +3,7 @@
  */
 #include "db/statement.h"
 
-#include <cstdio>
+#include <fmt/format.h>
 
 #include "base/error.h"
 #include "base/text.h"
@@ -13,15 +13,6 @@ namespace queen::cli
 
 namespace
 {
-
-std::string
-hex_of(const char *format, unsigned number)
-{
-	char digits[16];
-
-	std::snprintf(digits, sizeof(digits), format, number);
-	return digits;
-}
 
 /* An escape string is used where a plain one would depend on a setting, or hide a character. */
 std::string
@@ -39,9 +30,9 @@ literal_of(std::string_view text)
 
 		has_escapes |= hidden || character == '\\';
 		if (character == invalid_character)
-			quoted += hex_of("\\x%02x", static_cast<unsigned char>(bytes[0]));
+			quoted += fmt::format("\\x{:02x}", static_cast<unsigned char>(bytes[0]));
 		else if (hidden)
-			quoted += hex_of("\\u%04x", character);
+			quoted += fmt::format("\\u{:04x}", static_cast<unsigned>(character));
 		else if (character == '\\' || character == '\'')
 			quoted.append(2, bytes[0]);
 		else
@@ -56,20 +47,30 @@ literal_of_bytes(std::string_view data)
 	std::string quoted = "E'\\\\x";
 
 	for (const char byte : data)
-		quoted += hex_of("%02x", static_cast<unsigned char>(byte));
+		quoted += fmt::format("{:02x}", static_cast<unsigned char>(byte));
 	return quoted + "'";
 }
 
 } // namespace
 
-Statement::Statement(Sql start) : text_(start.text)
-{
-}
-
 Statement &
-Statement::sql(Sql more)
+Statement::fill(std::string_view pattern, std::initializer_list<Statement> pieces)
 {
-	text_ += more.text;
+	for (size_t at = 0; at < pattern.size(); at++)
+	{
+		const size_t number = pattern[at] == '$' && at + 1 < pattern.size() ? pattern[at + 1] - '1' : SIZE_MAX;
+
+		if (number >= pieces.size())
+		{
+			text_ += pattern[at];
+			continue;
+		}
+		if (pieces.begin()[number].text_ == "NULL" && text_.ends_with(" => "))
+			text_.erase(text_.rfind(", "));
+		else
+			append(pieces.begin()[number]);
+		at++;
+	}
 	return *this;
 }
 

@@ -26,9 +26,11 @@ struct Sql
 };
 
 /*
- * Statement("SELECT * FROM queen.list_jobs(").value(queue).named("state", state).sql(")")
+ * Statement("SELECT * FROM queen.list_jobs($1, key => $2, max_rows => $3)", queue, key, 10)
  *
- * The server infers the type of a value; follow it with sql("::jsonb") where it cannot.
+ * $1 to $9 stand for the arguments of the same call. Sql and a Statement are inserted as SQL, a vector as an array, and
+ * anything else as a value. An OptionalText without a value is NULL, but as with named, ", key => $2" is left out.
+ * The server infers the type of a value; write $1::jsonb where it cannot.
  */
 class Statement
 {
@@ -40,9 +42,21 @@ class Statement
 		size_t at; /* its place in the text */
 	};
 
-	explicit Statement(Sql start = "");
+	Statement() = default;
 
-	Statement &sql(Sql more);
+	template <typename... Values>
+	explicit Statement(Sql start, const Values &...values)
+	{
+		sql(start, values...);
+	}
+
+	template <typename... Values>
+	Statement &
+	sql(Sql more, const Values &...values)
+	{
+		return fill(more.text, {piece_of(values)...});
+	}
+
 	Statement &append(const Statement &other);
 
 	/* Throws UsageError for a text with a zero byte, which the server would cut off. */
@@ -77,6 +91,21 @@ class Statement
 	}
 
   private:
+	template <typename Value>
+	static Statement
+	piece_of(const Value &given)
+	{
+		if constexpr (std::is_same_v<Value, Statement> || std::is_same_v<Value, Sql>)
+			return Statement(given);
+		else if constexpr (std::is_same_v<Value, OptionalText>)
+			return Statement().value_or_null(given);
+		else if constexpr (std::is_integral_v<Value> || std::is_convertible_v<Value, std::string>)
+			return Statement().value(given);
+		else
+			return Statement().array(given);
+	}
+
+	Statement &fill(std::string_view pattern, std::initializer_list<Statement> pieces);
 	template <typename Spell>
 	std::string spelled(Spell spell) const;
 

@@ -7,11 +7,11 @@
 #include <sys/mman.h>
 
 #include <set>
-#include <sstream>
 
 #include <fmt/format.h>
 
 #include "base/error.h"
+#include "base/text.h"
 #include "dev/child.h"
 
 namespace queen::cli::dev
@@ -30,10 +30,9 @@ std::vector<fs::path>
 candidate_folders()
 {
 	const char *search_path = std::getenv("PATH");
-	std::istringstream entries(search_path != nullptr ? search_path : "");
 	std::vector<fs::path> folders;
 
-	for (std::string entry; std::getline(entries, entry, ':');)
+	for (const std::string &entry : words_in(search_path != nullptr ? search_path : "", ":"))
 		if (entry.starts_with('/'))
 			folders.emplace_back(entry);
 	/* Debian, the RPMs of postgresql.org, a build from source */
@@ -61,9 +60,7 @@ examine(const fs::path &initdb)
 		return std::nullopt;
 	text.resize(std::max<ssize_t>(pread(output.get(), text.data(), text.size(), 0), 0));
 
-	std::istringstream lines(text);
-
-	for (std::string line; std::getline(lines, line);)
+	for (const std::string &line : words_in(text, "\n"))
 	{
 		const std::string value = line.substr(line.find('=') + 1);
 

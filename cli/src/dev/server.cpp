@@ -9,12 +9,12 @@
 #include <netinet/in.h>
 #include <sys/stat.h>
 
-#include <charconv>
 #include <cstring>
 
 #include <fmt/format.h>
 
 #include "base/signals.h"
+#include "base/text.h"
 #include "output/terminal.h"
 #include "ui/sessions.h"
 #include "ui/url.h"
@@ -40,17 +40,6 @@ port_error(int port)
 	return bind(probe.get(), reinterpret_cast<const sockaddr *>(&address), sizeof(address)) == 0 ? 0 : errno;
 }
 
-/* 0 if there is none. */
-int
-last_port(const Folder &folder)
-{
-	const std::string text = first_line_of(folder.path / "port");
-	std::uint16_t port = 0;
-
-	std::from_chars(text.data(), text.data() + text.size(), port);
-	return port;
-}
-
 /*
  * PostgreSQL takes any process of this user with the id in postmaster.pid for its server. After a reboot, or in a new
  * container, that is often another program. A server that was started by hand is told by its working directory.
@@ -73,7 +62,7 @@ remove_stale_pid_file(const fs::path &data)
 Server::Server(const Folder &folder, fs::path bindir, int port)
 	: folder_(folder), bindir_(std::move(bindir)), log_path_(folder.path / "server.log"), port_(port)
 {
-	const int last = last_port(folder);
+	const int last = parsed<std::uint16_t>(first_line_of(folder.path / "port")).value_or(0);
 
 	if (fs::exists(log_path_))
 		fs::rename(log_path_, folder.path / "server.log.old");

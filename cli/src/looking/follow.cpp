@@ -68,30 +68,27 @@ LogFollower::call(const Connection &db, Sql function) const
 {
 	Statement statement("SELECT ");
 
-	statement.value(following_.queue).sql("::text AS queue, partition, msg_offset, message_id, ");
+	statement.sql("$1::text AS queue, partition, msg_offset, message_id, ", following_.queue);
 	if (following_.format == RowFormat::table)
-		statement.sql("to_char(enqueued_at, 'HH24:MI:SS') AS _time, ").append(brief_content(db));
+		statement.sql("to_char(enqueued_at, 'HH24:MI:SS') AS _time, $1", brief_content(db));
 	else
-		statement.sql("message, payload, headers, enqueued_at, ").append(full_content());
+		statement.sql("message, payload, headers, enqueued_at, $1", full_content());
 	statement.sql(", CASE WHEN headers #>> '{queen_redriven,new_message_id}' = message_id::text "
 				  "THEN headers #>> '{queen_redriven,first_message_id}' END AS _original");
-	return statement.sql(", resume_after AS _after FROM ")
-		.sql(function)
-		.value(following_.queue)
-		.named("partition", following_.selection.partition)
-		.append(following_.selection.content_arguments());
+	return statement.sql(", resume_after AS _after FROM queen.$1($2, partition => $3$4", function, following_.queue,
+						 following_.selection.partition, following_.selection.content_arguments());
 }
 
 Statement
 LogFollower::read_on(const Connection &db, const std::string &after) const
 {
-	return call(db, "queen.follow(").named("after", after).named("max_rows", pager_.rows).sql(")");
+	return call(db, "follow").named("after", after).named("max_rows", pager_.rows).sql(")");
 }
 
 Statement
 LogFollower::read_back(const Connection &db, const PagePlace &place) const
 {
-	return call(db, "queen.list_messages(").named("after", place.first).named("max_rows", place.second).sql(")");
+	return call(db, "list_messages").named("after", place.first).named("max_rows", place.second).sql(")");
 }
 
 /* Returns the newest page of the last messages. The older ones are printed first, and have to be read again. */
@@ -226,23 +223,13 @@ JobFollower::look(Connection &db) const
 	for (const std::string_view state : message_states)
 		if (state != "retained" && selection.has_state(state))
 			states.emplace_back(state);
-	return db.run(
-		Statement("SELECT message_id, state, attempts, ordinality = ")
-			.value(watched_jobs)
-			.sql(" AS is_cut FROM unnest(")
-			.array(states)
-			.sql("::text[]) s, queen.list_jobs(")
-			.value(following_.queue)
-			.sql(", s")
-			.named("key", selection.key)
-			.named("priority", selection.priority)
-			.append(selection.content_arguments())
-			.sql(", max_rows => CASE WHEN s IN ('scheduled', 'ready', 'running', 'retrying', 'waiting') THEN ")
-			.value(watched_jobs)
-			.sql(" ELSE ")
-			.value(watched_ends)
-			.sql(" END) WITH ORDINALITY j "
-				 "ORDER BY greatest(enqueued_at, started_at, finished_at) NULLS FIRST, message_id"));
+	return db.run("SELECT message_id, state, attempts, ordinality = $1 AS is_cut "
+				  "FROM unnest($2::text[]) s, queen.list_jobs($3, s, key => $4, priority => $5$6, max_rows => "
+				  "CASE WHEN s IN ('scheduled', 'ready', 'running', 'retrying', 'waiting') "
+				  "THEN $1 ELSE $7 END) WITH ORDINALITY j "
+				  "ORDER BY greatest(enqueued_at, started_at, finished_at) NULLS FIRST, message_id",
+				  watched_jobs, states, following_.queue, selection.key, selection.priority,
+				  selection.content_arguments(), watched_ends);
 }
 
 /* Returns false, and prints nothing, if so many do not fit into a page. */
@@ -255,9 +242,9 @@ JobFollower::print(Connection &db, std::vector<std::string> ids)
 
 	selection.ids = std::move(ids);
 
-	const MessagePage page =
-		read_messages(db, {following_.queue, Source::jobs}, selection,
-					  following_.format == RowFormat::table ? Shape::brief : Shape::native, {}, pager_.rows, pager_);
+	const MessagePage page = read_messages(db, {following_.queue, Source::jobs}, selection,
+										   following_.format == RowFormat::table ? Shape::brief : Shape::native, {},
+										   pager_.rows, most_examined, &pager_);
 
 	if (pager_.was_cut)
 		return false;

@@ -68,7 +68,8 @@ print_part(Connection &db, RowPrinter &printer, const Part &part, const MessageS
 	do
 	{
 		const int wanted = static_cast<int>(std::min<std::int64_t>(limit - printer.count, pager.rows));
-		const MessagePage page = read_messages(db, part, selection, shape, after, std::max(wanted, 1), pager);
+		const MessagePage page =
+			read_messages(db, part, selection, shape, after, std::max(wanted, 1), most_examined, &pager);
 
 		if (wanted == 0 && !page.rows.empty())
 			return false;

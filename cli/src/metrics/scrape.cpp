@@ -5,6 +5,8 @@
 
 #include <fmt/format.h>
 
+#include "base/text.h"
+
 namespace queen::cli
 {
 
@@ -58,16 +60,6 @@ labels_of(const Family &family, const Row &row, bool with_causes)
 	return out.empty() ? out : out + '}';
 }
 
-/* Takes the next element off the text of an array of numbers. */
-std::string_view
-take_number(std::string_view &array)
-{
-	const std::string_view number = array.substr(1, array.find_first_of(",}", 1) - 1);
-
-	array.remove_prefix(number.size() + 1);
-	return number;
-}
-
 /* As for the exporter, the column has the finite bounds, and those that end in _bucket, _sum and _count have the rest. */
 void
 append_histogram(std::string &out, const std::string &name, std::string_view labels, const Row &row,
@@ -78,8 +70,11 @@ append_histogram(std::string &out, const std::string &name, std::string_view lab
 		out += fmt::format("{}_bucket{},le=\"{}\"}} {}\n", name, labels.substr(0, labels.size() - 1), bound, count);
 	};
 
-	for (std::string_view bounds = part(""), counts = part("_bucket"); bounds.size() > 1;)
-		add_bucket(take_number(bounds), take_number(counts));
+	const std::vector<std::string> bounds = words_in(part(""), "{,}");
+	const std::vector<std::string> counts = words_in(part("_bucket"), "{,}");
+
+	for (size_t i = 0; i < bounds.size(); i++)
+		add_bucket(bounds[i], counts.at(i));
 	add_bucket("+Inf", part("_count"));
 	out += fmt::format("{0}_sum{1} {2}\n{0}_count{1} {3}\n", name, labels, part("_sum"), part("_count"));
 }

@@ -11,15 +11,8 @@ namespace queen::cli::queries
 Result
 cluster_nodes(Connection &connection)
 {
-	try
-	{
-		return connection.run("SELECT * FROM queen_cluster.list_nodes()");
-	}
-	catch (const Error &error)
-	{
-		if (error.sqlstate != "42501")
-			throw;
-	}
+	if (const auto nodes = connection.try_run({"42501"}, Statement("SELECT * FROM queen_cluster.list_nodes()")))
+		return *nodes;
 	return connection.run("SELECT node, CASE WHEN epoch IS NULL THEN 'away' ELSE 'up' END AS state, "
 						  "CASE WHEN epoch IS NOT NULL THEN cardinality(buckets) END AS buckets, NULL AS moving, "
 						  "NULL AS lag, NULL AS dead, NULL AS timers, connection, NULL AS error "
@@ -36,9 +29,9 @@ cluster_moves(Connection &connection)
 Result
 cluster_outbox(Connection &connection)
 {
-	return connection.run(Statement("SELECT *, nullif(tenant, ")
-							  .sql(own_tenant)
-							  .sql(") AS _tenant FROM queen_cluster.count_outbox() ORDER BY failed = 0, oldest_at"));
+	return connection.run("SELECT *, nullif(tenant, $1) AS _tenant FROM queen_cluster.count_outbox() "
+						  "ORDER BY failed = 0, oldest_at",
+						  own_tenant);
 }
 
 } // namespace queen::cli::queries

@@ -60,27 +60,22 @@ Statement
 DeadSelection::causes(const Connection &connection, std::int64_t max_rows, std::int64_t max_examined) const
 {
 	return Statement("SELECT cause, count, first_dead_at, last_dead_at, example_dead_id, example_error "
-					 "FROM queen.list_dead_causes(")
-		.append(arguments(connection))
-		.named("max_rows", max_rows)
-		.named("max_examined", max_examined)
-		.sql(")");
+					 "FROM queen.list_dead_causes($1, max_rows => $2, max_examined => $3)",
+					 arguments(connection), max_rows, max_examined);
 }
 
 Statement
 DeadSelection::page(const Connection &connection, const OptionalText &after, std::int64_t max_rows) const
 {
-	return Statement("FROM queen.search_dead(")
-		.append(arguments(connection))
-		.named("after", after)
-		.named("max_rows", max_rows)
-		.sql(")");
+	return Statement("FROM queen.search_dead($1, after => $2, max_rows => $3)", arguments(connection), after, max_rows);
 }
 
 void
 DeadSelection::read(Connection &connection, const std::function<bool(const Result &, std::vector<Row>)> &take,
 					bool is_brief) const
 {
+	const Statement content =
+		is_brief ? brief_content(connection) : Statement("message, payload, headers, $1", full_content());
 	Pager pager;
 
 	for (OptionalText after;;)
@@ -88,15 +83,10 @@ DeadSelection::read(Connection &connection, const std::function<bool(const Resul
 		const int asked = pager.rows;
 		const Result found = pager.run(
 			connection,
-			Statement("SELECT ")
-				.value(queue)
-				.sql(
-					"::text AS queue, dead_id, message_id, consumer_group, partition, msg_offset, timer_key, priority, attempts, "
-					"enqueued_at, dead_at, cause, error, ")
-				.append(is_brief ? brief_content(connection)
-								 : Statement("message, payload, headers, ").append(full_content()))
-				.sql(", resume_after AS _after ")
-				.append(page(connection, after, asked)));
+			Statement(
+				"SELECT $1::text AS queue, dead_id, message_id, consumer_group, partition, msg_offset, timer_key, "
+				"priority, attempts, enqueued_at, dead_at, cause, error, $2, resume_after AS _after $3",
+				queue, content, page(connection, after, asked)));
 		std::vector<Row> letters;
 
 		for (const Row row : found)
@@ -118,10 +108,10 @@ Result
 queues_with_dead_letters(Connection &connection)
 {
 	return over_managed_queues(connection, [](Sql queues) {
-		return Statement("SELECT queue, kind FROM ")
-			.sql(queues)
-			.sql(
-				" WHERE EXISTS (SELECT FROM queen.search_dead(queue, max_rows => 1)) ORDER BY dead DESC NULLS LAST, queue");
+		return Statement(
+			"SELECT queue, kind FROM $1 WHERE EXISTS (SELECT FROM queen.search_dead(queue, max_rows => 1)) "
+			"ORDER BY dead DESC NULLS LAST, queue",
+			queues);
 	});
 }
 
@@ -141,16 +131,11 @@ dead_letters_by_id(const std::string &queue, const std::vector<std::string> &ids
 	for (const std::string &id : ids)
 		(is_dead_id(id) ? dead_ids : message_ids).push_back(id);
 	return Statement(
-			   "FROM (SELECT dead_id, partition, consumer_group, msg_offset, message_id, message, payload, headers, "
-			   "attempts, error, enqueued_at, dead_at, timer_key, priority FROM queen.search_dead(")
-		.value(queue)
-		.sql(", dead_ids => ")
-		.array(dead_ids)
-		.sql("::bigint[] || ARRAY(SELECT f.dead_id FROM unnest(")
-		.array(message_ids)
-		.sql("::uuid[]) m, queen.find(")
-		.value(queue)
-		.sql(", m) f WHERE f.place = 'dead'), max_rows => 2147483647) ORDER BY dead_id) d");
+		"FROM (SELECT dead_id, partition, consumer_group, msg_offset, message_id, message, payload, headers, "
+		"attempts, error, enqueued_at, dead_at, timer_key, priority "
+		"FROM queen.search_dead($1, dead_ids => $2::bigint[] || ARRAY(SELECT f.dead_id FROM unnest($3::uuid[]) m, "
+		"queen.find($1, m) f WHERE f.place = 'dead'), max_rows => 2147483647) ORDER BY dead_id) d",
+		queue, dead_ids, message_ids);
 }
 
 } // namespace queen::cli::queries

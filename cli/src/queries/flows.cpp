@@ -27,28 +27,19 @@ from_steps(const FlowJob &job, const StepSelection &selection)
 {
 	Statement from(" FROM queen.list_steps(");
 
-	from.value(job.queue).sql(", ").value(job.id).sql(", jsonb_build_object('only', ").value(selection.only);
+	from.sql("$1, $2, jsonb_build_object('only', $3", job.queue, job.id, selection.only);
 	if (selection.step)
-		from.sql("::text, 'step', ").value(*selection.step);
+		from.sql("::text, 'step', $1", *selection.step);
 	if (selection.after)
-		from.sql("::text, 'after', ").value(*selection.after);
-	return from.sql("::text, 'max_rows', ").value(selection.max_rows).sql("::integer)) WITH ORDINALITY");
+		from.sql("::text, 'after', $1", *selection.after);
+	return from.sql("::text, 'max_rows', $1::integer)) WITH ORDINALITY", selection.max_rows);
 }
 
 /* While a node is away, a proxy refuses to answer that there is nothing. But a flow is all on the node of its job. */
 Result
 run_in_flow(Connection &db, const Statement &statement)
 {
-	try
-	{
-		return db.run(statement);
-	}
-	catch (const Error &error)
-	{
-		if (!db.spans_cluster() || !db.is_alive() || !is_node_failure(error))
-			throw;
-		return Result();
-	}
+	return db.spans_cluster() ? db.try_run(node_failures, statement).value_or(Result()) : db.run(statement);
 }
 
 std::vector<FlowJob>
@@ -90,15 +81,13 @@ add_details(Connection &db, std::vector<FlowJob> &jobs)
 	for (const auto &[queue, ids] : ids_by_queue)
 		try
 		{
-			for (const Row row : run_in_flow(db, Statement("SELECT message_id, wait_reason, wait_detail, last_error, ")
-													 .append(brief_content(db))
-													 .sql(" FROM unnest(")
-													 .array(ids)
-													 .sql("::uuid[]) id, queen.get_job(")
-													 .value(queue)
-													 .sql(", id) WHERE (SELECT queen.has_right('get_job', ")
-													 .value(queue)
-													 .sql("))")))
+			for (
+				const Row row : run_in_flow(
+					db,
+					Statement(
+						"SELECT message_id, wait_reason, wait_detail, last_error, $1 "
+						"FROM unnest($2::uuid[]) id, queen.get_job($3, id) WHERE (SELECT queen.has_right('get_job', $3))",
+						brief_content(db), ids, queue)))
 				take_details(*by_id.at(row["message_id"].view()), row);
 		}
 		catch (const Error &error)
@@ -197,12 +186,9 @@ select_steps(const Connection &db, const FlowJob &job, const StepSelection &sele
 
 	select.sql("finished_at, resume_after AS _after, ");
 	if (selection.is_brief)
-		select.sql("(SELECT CASE WHEN length(r) > ")
-			.value(brief_result_length)
-			.sql(" THEN ")
-			.append(db.left("r", brief_result_length))
-			.sql(" || '...' ELSE r END FROM coalesce(CASE kind WHEN 'failure' THEN result ->> 'error' END, "
-				 "result::text) r) AS ");
+		select.sql("(SELECT CASE WHEN length(r) > $1 THEN $2 || '...' ELSE r END "
+				   "FROM coalesce(CASE kind WHEN 'failure' THEN result ->> 'error' END, result::text) r) AS ",
+				   brief_result_length, db.left("r", brief_result_length));
 	return select.sql("result").append(from_steps(job, selection));
 }
 
@@ -224,10 +210,9 @@ linked_jobs(Connection &db, const Result &rows)
 OptionalText
 current_step(Connection &db, const FlowJob &job)
 {
-	const Result found =
-		run_in_flow(db, Statement("SELECT step")
-							.append(from_steps(job, {"steps", INT32_MAX}))
-							.sql(" WHERE total IS NOT NULL ORDER BY state = 'waiting' DESC, ordinality DESC LIMIT 1"));
+	const Result found = run_in_flow(
+		db, Statement("SELECT step $1 WHERE total IS NOT NULL ORDER BY state = 'waiting' DESC, ordinality DESC LIMIT 1",
+					  from_steps(job, {"steps", INT32_MAX})));
 
 	return found.empty() ? std::nullopt : found.value().optional();
 }

@@ -47,12 +47,9 @@ job_arguments(const Part &part, const MessageSelection &selection)
 	std::vector<std::string> states = selection.states;
 
 	std::erase(states, "retained");
-	return Statement()
-		.value(part.queue)
-		.named("state", states.empty() ? OptionalText() : fmt::format("{}", fmt::join(states, ",")))
-		.named("key", selection.key)
-		.named("priority", selection.priority)
-		.append(selection.content_arguments());
+	return Statement("$1, state => $2, key => $3, priority => $4$5", part.queue,
+					 states.empty() ? OptionalText() : fmt::format("{}", fmt::join(states, ",")), selection.key,
+					 selection.priority, selection.content_arguments());
 }
 
 /* A call of the source's function, with the same names for the same things. */
@@ -63,25 +60,19 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 	Statement source;
 
 	if (part.source == Source::jobs)
-		source
-			.sql("SELECT *, NULL::text AS partition, NULL::bigint AS msg_offset, NULL::text AS consumer_group, "
-				 "NULL::bigint AS dead_id FROM queen.list_jobs(")
-			.append(job_arguments(part, selection));
+		source.sql("SELECT *, NULL::text AS partition, NULL::bigint AS msg_offset, NULL::text AS consumer_group, "
+				   "NULL::bigint AS dead_id FROM queen.list_jobs($1",
+				   job_arguments(part, selection));
 	else
-		source.sql("SELECT ").value(part.queue).sql("::text AS queue, NULL::text AS key, NULL::interval AS duration, ");
+		source.sql("SELECT $1::text AS queue, NULL::text AS key, NULL::interval AS duration, ", part.queue);
 	if (part.source == Source::log_timers)
-		return source
-			.sql("t.*, t.timer_key AS resume_after, p.message, p.payload, p.headers, 'scheduled' AS state, "
-				 "NULL::bigint AS msg_offset, NULL::text AS consumer_group, NULL::text AS priority, "
-				 "NULL::timestamptz AS finished_at, NULL::bigint AS dead_id, 'scheduled' AS wait_reason, "
-				 "'Its time has not come.' AS wait_detail, coalesce(t.retry_at, t.deliver_at) AS wait_until "
-				 "FROM queen.list_timers(")
-			.value(part.queue)
-			.named("after_key", after)
-			.named("max_rows", max_rows)
-			.sql(") t LEFT JOIN queen.peek_timer(")
-			.value(part.queue)
-			.sql(", t.timer_key) p ON true");
+		return source.sql("t.*, t.timer_key AS resume_after, p.message, p.payload, p.headers, 'scheduled' AS state, "
+						  "NULL::bigint AS msg_offset, NULL::text AS consumer_group, NULL::text AS priority, "
+						  "NULL::timestamptz AS finished_at, NULL::bigint AS dead_id, 'scheduled' AS wait_reason, "
+						  "'Its time has not come.' AS wait_detail, coalesce(t.retry_at, t.deliver_at) AS wait_until "
+						  "FROM queen.list_timers($1, after_key => $2, max_rows => $3) t "
+						  "LEFT JOIN queen.peek_timer($1, t.timer_key) p ON true",
+						  part.queue, after, max_rows);
 	if (part.source != Source::jobs)
 		source
 			.sql("*, enqueued_at AS created_at, NULL::text AS wait_reason, NULL::text AS wait_detail, "
@@ -91,9 +82,7 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 						   "NULL::integer AS attempts, NULL::timestamptz AS finished_at, NULL::text AS last_error, "
 						   "NULL::text AS timer_key, NULL::bigint AS dead_id FROM queen.list_messages(")
 					 : Sql("'dead' AS state, dead_at AS finished_at, error AS last_error FROM queen.search_dead("))
-			.value(part.queue)
-			.named("partition", selection.partition)
-			.append(selection.content_arguments());
+			.sql("$1, partition => $2$3", part.queue, selection.partition, selection.content_arguments());
 	if (part.source != Source::log_dead)
 		source.named("order_by", selection.oldest_first ? "oldest" : "newest");
 	if (part.source != Source::log_dead && !selection.ids.empty() && !selection.has_short_id())
@@ -101,7 +90,7 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 	if (part.source == Source::log)
 		source.named("since", selection.since).named("until", selection.before);
 	if (part.source == Source::log && !selection.since && !selection.ids.empty())
-		source.sql(", since => to_timestamp(").value(earliest_push(selection.ids)).sql(")");
+		source.sql(", since => to_timestamp($1)", earliest_push(selection.ids));
 	return source.named("after", after).named("max_rows", max_rows).named("max_examined", max_examined).sql(")");
 }
 
@@ -110,34 +99,32 @@ Statement
 tests_of(const Part &part, const MessageSelection &selection)
 {
 	Statement tests;
-	const auto test = [&](Sql before, const OptionalText &value, Sql after = "") {
+	const auto test = [&](Sql condition, const OptionalText &value) {
 		if (value)
-			tests.sql(" AND ").sql(before).value(*value).sql(after);
+			tests.sql(" AND ").sql(condition, *value);
 	};
 
 	if (part.source == Source::log)
 		return tests;
-	test("created_at >= ", selection.since);
-	test("created_at < ", selection.before);
+	test("created_at >= $1", selection.since);
+	test("created_at < $1", selection.before);
 	if (part.source != Source::jobs && !selection.ids.empty() && !selection.has_short_id())
-		tests.sql(" AND message_id = ANY (").array(selection.ids).sql(")");
+		tests.sql(" AND message_id = ANY ($1)", selection.ids);
 	if (part.source != Source::log_timers)
 		return tests;
-	test("partition = ", selection.partition);
-	test(selection.any_case ? Sql("strpos(lower(last_error), lower(") : Sql("strpos(last_error, ("), selection.error,
-		 ")) > 0");
-	test("message @> ", selection.containing, "::jsonb");
-	test("headers @> ", selection.headers, "::jsonb");
+	test("partition = $1", selection.partition);
+	test(selection.any_case ? Sql("strpos(lower(last_error), lower($1)) > 0") : Sql("strpos(last_error, $1) > 0"),
+		 selection.error);
+	test("message @> $1::jsonb", selection.containing);
+	test("headers @> $1::jsonb", selection.headers);
 	if (selection.matching)
-		tests.sql(" AND jsonb_path_match(message, ")
-			.value(*selection.matching)
-			.sql(", jsonb_build_object('queen_id', message_id, 'queen_type', ")
-			.sql(job_type)
-			.sql("), true)");
+		tests.sql(" AND jsonb_path_match(message, $1, jsonb_build_object('queen_id', message_id, 'queen_type', $2), "
+				  "true)",
+				  *selection.matching, job_type);
 	if (selection.type)
-		tests.sql(" AND coalesce(").sql(job_type).sql(", ").value(no_type).sql(") = ").value(*selection.type);
+		tests.sql(" AND coalesce($1, $2) = $3", job_type, no_type, *selection.type);
 	if (selection.has_short_id())
-		test("message_id::text ILIKE '%' || ", selection.ids[0]);
+		test("message_id::text ILIKE '%' || $1", selection.ids[0]);
 	return tests;
 }
 
@@ -145,76 +132,34 @@ Statement
 columns_of(const Connection &db, Source source, Shape shape)
 {
 	if (shape == Shape::native && source == Source::jobs)
-		return Statement("queue, message_id, state, message, payload, headers, priority, key, attempts, max_attempts, "
-						 "wait_reason, wait_detail, wait_until, created_at, enqueued_at, run_at, started_at, "
-						 "visible_until, finished_at, expires_at, duration, last_error, attempt_history, result, pid, "
-						 "application_name, producer, timer_key, ")
-			.append(full_content());
+		return Statement(
+			"queue, message_id, state, message, payload, headers, priority, key, attempts, max_attempts, "
+			"wait_reason, wait_detail, "
+			"wait_until, created_at, enqueued_at, run_at, started_at, visible_until, finished_at, expires_at, "
+			"duration, last_error, attempt_history, result, pid, application_name, producer, timer_key, $1",
+			full_content());
 	if (shape == Shape::native && source == Source::log)
-		return Statement("queue, partition, msg_offset, message_id, message, payload, headers, enqueued_at, ")
-			.append(full_content());
+		return Statement("queue, partition, msg_offset, message_id, message, payload, headers, enqueued_at, $1",
+						 full_content());
 	if (shape != Shape::brief)
-		return Statement(common_columns).sql("last_error, message, payload, headers, ").append(full_content());
+		return Statement("$1 last_error, message, payload, headers, $2", common_columns, full_content());
 
 	const Statement progress = source == Source::jobs ? running_progress() : Statement("NULL::text[]");
-
 	/* Python names its exception last. The error of a running or completed job is that of an earlier attempt. */
-	return Statement(common_columns)
-		.append(db.left("last_error", 1000))
-		.sql(" AS last_error, ")
-		.append(progress)
-		.sql(" AS _progress, CASE WHEN state IN ('running', 'completed') THEN array_to_string(")
-		.append(progress)
-		.sql(", ' ') ELSE ")
-		.append(db.left("coalesce(CASE WHEN state IN ('retrying', 'dead') THEN last_error END, "
-						"nullif(wait_reason, state), last_error)",
-						65536))
-		.sql(" END AS _why, ")
-		.append(brief_content(db));
+	const Statement why = db.left("coalesce(CASE WHEN state IN ('retrying', 'dead') THEN last_error END, "
+								  "nullif(wait_reason, state), last_error)",
+								  65536);
+
+	return Statement(
+		"$1 $2 AS last_error, $3 AS _progress, "
+		"CASE WHEN state IN ('running', 'completed') THEN array_to_string($3, ' ') ELSE $4 END AS _why, $5",
+		common_columns, db.left("last_error", 1000), progress, why, brief_content(db));
 }
 
 const char *
 right_for(Source source)
 {
 	return source == Source::jobs || source == Source::log ? "consumer" : "admin";
-}
-
-MessagePage
-read_page(Connection &db, const Part &part, const MessageSelection &selection, Shape shape, const OptionalText &after,
-		  int max_rows, int max_examined, Pager *pager)
-{
-	const Statement tests = tests_of(part, selection);
-	/* one more tells whether this page is the last */
-	const int asked = std::min(std::max(max_rows + 1, tests.parameters().empty() ? 0 : rows_to_test),
-							   pager != nullptr ? pager->rows : INT32_MAX);
-	const Statement query = Statement("SELECT ")
-								.append(columns_of(db, part.source, shape))
-								.sql(", resume_after AS _after, message_id IS NOT NULL")
-								.append(tests)
-								.sql(" AS _wanted FROM (")
-								.append(source_of(part, selection, after, asked, max_examined))
-								.sql(") m");
-	MessagePage page;
-
-	needing_right(right_for(part.source),
-				  [&] { page.result = pager != nullptr ? pager->run(db, query) : db.run(query); });
-	for (const Row row : page.result)
-	{
-		if (row["_wanted"].boolean() && std::ssize(page.rows) == max_rows)
-			return page;
-		if (row["_wanted"].boolean())
-			page.rows.push_back(row);
-		page.after = row["_after"].optional();
-		page.stopped_early = std::ssize(page.rows) < max_rows;
-		if (row["message_id"].is_null())
-			return page;
-	}
-	if (page.result.size() < asked && (pager == nullptr || !pager->was_cut))
-	{
-		page.after.reset();
-		page.stopped_early = false;
-	}
-	return page;
 }
 
 std::optional<FoundMessage>
@@ -225,7 +170,7 @@ find_in(Connection &db, const Part &part, const MessageSelection &selection)
 
 	do
 	{
-		const MessagePage page = read_messages(db, part, selection, Shape::native, after, 1, pager);
+		const MessagePage page = read_messages(db, part, selection, Shape::native, after, 1, most_examined, &pager);
 
 		if (!page.rows.empty())
 			return FoundMessage{part, page.result, page.rows[0]};
@@ -258,31 +203,47 @@ parts_of(const QueueName &queue, const MessageSelection &selection)
 
 MessagePage
 read_messages(Connection &db, const Part &part, const MessageSelection &selection, Shape shape,
-			  const OptionalText &after, int max_rows, int max_examined)
+			  const OptionalText &after, int max_rows, int max_examined, Pager *pager)
 {
-	return read_page(db, part, selection, shape, after, max_rows, max_examined, nullptr);
-}
+	const Statement tests = tests_of(part, selection);
+	/* one more tells whether this page is the last */
+	const int asked = std::min(std::max(max_rows + 1, tests.parameters().empty() ? 0 : rows_to_test),
+							   pager != nullptr ? pager->rows : INT32_MAX);
+	const Statement query("SELECT $1, resume_after AS _after, message_id IS NOT NULL $2 AS _wanted FROM ($3) m",
+						  columns_of(db, part.source, shape), tests,
+						  source_of(part, selection, after, asked, max_examined));
+	MessagePage page;
 
-MessagePage
-read_messages(Connection &db, const Part &part, const MessageSelection &selection, Shape shape,
-			  const OptionalText &after, int max_rows, Pager &pager)
-{
-	return read_page(db, part, selection, shape, after, max_rows, most_examined, &pager);
+	needing_right(right_for(part.source),
+				  [&] { page.result = pager != nullptr ? pager->run(db, query) : db.run(query); });
+	for (const Row row : page.result)
+	{
+		if (row["_wanted"].boolean() && std::ssize(page.rows) == max_rows)
+			return page;
+		if (row["_wanted"].boolean())
+			page.rows.push_back(row);
+		page.after = row["_after"].optional();
+		page.stopped_early = std::ssize(page.rows) < max_rows;
+		if (row["message_id"].is_null())
+			return page;
+	}
+	if (page.result.size() < asked && (pager == nullptr || !pager->was_cut))
+	{
+		page.after.reset();
+		page.stopped_early = false;
+	}
+	return page;
 }
 
 Result
 count_messages(Connection &db, const Part &part, const MessageSelection &selection, int limit)
 {
 	if (part.source == Source::jobs && selection.ids.empty() && !selection.since && !selection.before)
-		return db.run(Statement("SELECT * FROM queen.count_jobs(").append(job_arguments(part, selection)).sql(")"));
+		return db.run("SELECT * FROM queen.count_jobs($1)", job_arguments(part, selection));
 	/* where the limit applies before the tests do, only a complete list gives a count */
-	return db.run(Statement("SELECT state, CASE WHEN count(*) = count(message_id) AND (count(*) < ")
-					  .value(limit)
-					  .sql(") THEN count(*) FILTER (WHERE true")
-					  .append(tests_of(part, selection))
-					  .sql(") END AS count FROM (")
-					  .append(source_of(part, selection, {}, limit, most_examined))
-					  .sql(") m GROUP BY state"));
+	return db.run("SELECT state, CASE WHEN count(*) = count(message_id) AND (count(*) < $1) "
+				  "THEN count(*) FILTER (WHERE true $2) END AS count FROM ($3) m GROUP BY state",
+				  limit, tests_of(part, selection), source_of(part, selection, {}, limit, most_examined));
 }
 
 bool
@@ -300,16 +261,11 @@ find_message(Connection &db, const OptionalText &queue, const std::string &id, c
 	if (!is_uuid(id) && !is_short_id(id))
 		throw UsageError("invalid message id \"" + id + "\"",
 						 "An id is a UUID, as in the column message_id, or its last 8 digits.");
-	if (queue && is_uuid(id) && !may_call(db, "list_jobs", Statement().value(*queue).sql(", max_rows => 1")) &&
+	if (queue && is_uuid(id) && !may_call(db, "list_jobs", Statement("$1, max_rows => 1", *queue)) &&
 		(db.spans_cluster() || may_call(db, "get_job")))
 	{
-		const Result job = db.run(Statement("SELECT ")
-									  .append(columns_of(db, Source::jobs, Shape::native))
-									  .sql(" FROM queen.get_job(")
-									  .value(*queue)
-									  .sql(", ")
-									  .value(id)
-									  .sql(")"));
+		const Result job =
+			db.run("SELECT $1 FROM queen.get_job($2, $3)", columns_of(db, Source::jobs, Shape::native), *queue, id);
 
 		return job.empty() ? std::nullopt : std::optional(FoundMessage{{*queue, Source::jobs}, job, job[0]});
 	}
@@ -344,30 +300,34 @@ whole_job_id(Connection &db, const std::string &queue, const std::string &id)
 	return page.rows[0]["message_id"].text();
 }
 
+OptionalText
+id_at_offset(Connection &db, const std::string &queue, const std::string &partition, std::int64_t offset)
+{
+	const Result found = run_with_right(
+		db, "consumer",
+		Statement("SELECT message_id FROM queen.peek($1, $2, $3, 1) WHERE msg_offset = $3", queue, partition, offset));
+
+	return found.empty() ? std::nullopt : found.value().optional();
+}
+
 Result
 attempts_of(Connection &db, const Row &job)
 {
-	return db.run(Statement("SELECT *, ended_at - started_at AS duration FROM jsonb_to_recordset(")
-					  .value(job["attempt_history"].optional().value_or("[]"))
-					  .sql("::jsonb) a (attempt integer, outcome text, error text, started_at timestamptz, "
-						   "ended_at timestamptz, pid integer, application_name text, role_name text)"));
+	return db.run("SELECT *, ended_at - started_at AS duration "
+				  "FROM jsonb_to_recordset($1::jsonb) a (attempt integer, outcome text, error text, "
+				  "started_at timestamptz, ended_at timestamptz, pid integer, application_name text, role_name text)",
+				  job["attempt_history"].optional().value_or("[]"));
 }
 
 Result
 standings_of(Connection &db, const Row &message)
 {
-	const Statement arguments = Statement("WITH m (queue, partition, id, at) AS MATERIALIZED (VALUES (")
-									.value(message["queue"].text())
-									.sql("::text, ")
-									.value(message["partition"].text())
-									.sql("::text, ")
-									.value(message["message_id"].text())
-									.sql("::uuid, ")
-									.value(message["msg_offset"].integer())
-									.sql("::bigint))");
+	const Statement arguments(
+		"WITH m (queue, partition, id, at) AS MATERIALIZED (VALUES ($1::text, $2::text, $3::uuid, $4::bigint))",
+		message["queue"].text(), message["partition"].text(), message["message_id"].text(),
+		message["msg_offset"].integer());
 	const Result size = run_with_right(
-		db, "admin",
-		Statement("SELECT max(partitions) FROM queen.list_queue_stats(").value(message["queue"].text()).sql(")"));
+		db, "admin", Statement("SELECT max(partitions) FROM queen.list_queue_stats($1)", message["queue"].text()));
 
 	return run_with_right(
 		db, "admin",

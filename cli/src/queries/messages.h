@@ -92,12 +92,9 @@ struct MessagePage
 
 inline constexpr int most_examined = 2'000'000;
 
+/* With a pager, its memory is bounded: it may return fewer rows, although there are more. */
 MessagePage read_messages(Connection &db, const Part &part, const MessageSelection &selection, Shape shape,
-						  const OptionalText &after, int max_rows, int max_examined = most_examined);
-
-/* The same in bounded memory: it may return fewer rows, although there are more. */
-MessagePage read_messages(Connection &db, const Part &part, const MessageSelection &selection, Shape shape,
-						  const OptionalText &after, int max_rows, Pager &pager);
+						  const OptionalText &after, int max_rows, int max_examined, Pager *pager = nullptr);
 
 /* Rows of state and count. A part of a log is counted no further than to limit. */
 Result count_messages(Connection &db, const Part &part, const MessageSelection &selection, int limit);
@@ -118,6 +115,9 @@ std::optional<FoundMessage> find_message(Connection &db, const OptionalText &que
 
 /* The id of the one job that has this short id. Throws if there is none, or several. */
 std::string whole_job_id(Connection &db, const std::string &queue, const std::string &id);
+
+/* Nothing if the log does not have that message. */
+OptionalText id_at_offset(Connection &db, const std::string &queue, const std::string &partition, std::int64_t offset);
 
 /* Like add_search, except that the id of a message selects that message. */
 void add_search_or_id(Connection &db, const OptionalText &queue, MessageSelection &selection, std::string_view text);

@@ -23,9 +23,8 @@ collected_waiting(const Connection &db, bool has_statistics)
 		"CASE WHEN d.kind = 'log' THEN NULL::bigint WHEN d.messages <= d.ready + d.in_flight THEN 0 WHEN d.messages > 0 THEN ");
 
 	if (has_statistics)
-		count.sql("coalesce(((SELECT jsonb_object_agg(queue, waiting) FROM (")
-			.append(select_waiting(db))
-			.sql(") w) ->> d.queue)::bigint, 0)");
+		count.sql("coalesce(((SELECT jsonb_object_agg(queue, waiting) FROM ($1) w) ->> d.queue)::bigint, 0)",
+				  select_waiting(db));
 	else
 		count.sql(db.spans_cluster() ? Sql("NULL") : Sql("(SELECT count FROM queen.count_jobs(d.queue, 'waiting'))"));
 	return count.sql(" END");
@@ -61,9 +60,9 @@ bool
 may_call(Connection &db, const char *function)
 {
 	return db
-		.run(Statement("SELECT bool_or(has_function_privilege(oid, 'EXECUTE')) FROM pg_catalog.pg_proc "
-					   "WHERE pronamespace = 'queen'::regnamespace AND proname = ")
-				 .value(function))
+		.run("SELECT bool_or(has_function_privilege(oid, 'EXECUTE')) FROM pg_catalog.pg_proc "
+			 "WHERE pronamespace = 'queen'::regnamespace AND proname = $1",
+			 function)
 		.value()
 		.boolean();
 }
@@ -75,7 +74,7 @@ may_call(Connection &db, Sql function, const Statement &arguments)
 		return may_call(db, std::string(function.text).c_str());
 	try
 	{
-		db.run(Statement("SELECT FROM queen.").sql(function).sql("(").append(arguments).sql(")"));
+		db.run("SELECT FROM queen.$1($2)", function, arguments);
 		return true;
 	}
 	catch (const Error &error)
@@ -101,22 +100,14 @@ queue_names(Connection &db, const OptionalText &queue)
 {
 	std::vector<QueueName> names;
 
-	for (const Row row : run_with_right(
-			 db, "consumer", Statement("SELECT queue, kind FROM queen.describe_queues(").value_or_null(queue).sql(")")))
+	for (const Row row :
+		 run_with_right(db, "consumer", Statement("SELECT queue, kind FROM queen.describe_queues($1)", queue)))
 		names.push_back({row["queue"].text(), row["kind"].view() == "log"});
 	if (!queue || !names.empty())
 		return names;
 	/* jobs can be scheduled for a queue that does not exist yet */
-	try
-	{
-		db.run(Statement("SELECT FROM queen.list_jobs(").value(*queue).sql(", max_rows => 1)"));
-	}
-	catch (const Error &error)
-	{
-		if (error.sqlstate == "42704")
-			throw no_such_queue(*queue);
-		throw;
-	}
+	if (!db.try_run({"42704"}, Statement("SELECT FROM queen.list_jobs($1, max_rows => 1)", *queue)))
+		throw no_such_queue(*queue);
 	return {{*queue, false}};
 }
 
@@ -125,19 +116,14 @@ describe_queues(Connection &db, const OptionalText &queue)
 {
 	const Statement name = Statement().value_or_null(queue);
 	const bool has_statistics = may_call(db, "list_queue_stats", name);
-	const Statement statistics =
-		Statement("queen.list_queue_stats(").value_or_null(queue).named("max_rows", all_rows).sql(")");
+	const Statement statistics = Statement("queen.list_queue_stats($1, max_rows => $2)", queue, all_rows);
 
 	if (has_statistics && !may_call(db, "describe_queues", name))
-		return db.run(Statement("SELECT queue, kind, paused, ready, in_flight, scheduled, running, retrying, dead, "
-								"messages, blocked, partitions, consumers, oldest_ready_age, added_rate, "
-								"completed_rate, failed_rate, NULL::jsonb AS options, "
-								"NULL::timestamptz AS created_at, collected_at, "
-								"coalesce(running, in_flight) AS _running, ")
-						  .append(collected_waiting(db, true))
-						  .sql(" AS waiting FROM ")
-						  .append(statistics)
-						  .sql(" d"));
+		return db.run("SELECT queue, kind, paused, ready, in_flight, scheduled, running, retrying, dead, messages, "
+					  "blocked, partitions, consumers, oldest_ready_age, added_rate, "
+					  "completed_rate, failed_rate, NULL::jsonb AS options, NULL::timestamptz AS created_at, "
+					  "collected_at, coalesce(running, in_flight) AS _running, $1 AS waiting FROM $2 d",
+					  collected_waiting(db, true), statistics);
 
 	Statement statement(
 		"SELECT d.queue, d.kind, d.paused, coalesce(c.ready, d.ready) AS ready, "
@@ -150,7 +136,7 @@ describe_queues(Connection &db, const OptionalText &queue)
 		"coalesce(c.waiting, ");
 
 	statement.append(collected_waiting(db, has_statistics)).sql(") AS waiting FROM queen.describe_queues(");
-	statement.value_or_null(queue).sql(") d LEFT JOIN ");
+	statement.sql("$1) d LEFT JOIN ", queue);
 	if (has_statistics)
 		statement.append(statistics);
 	else

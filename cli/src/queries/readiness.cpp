@@ -210,13 +210,11 @@ configured_libraries(Connection &connection)
 Statement
 unsupported_version(int major)
 {
-	return Statement("SELECT 'critical'::text AS severity, 'server_version'::text AS code, ")
-		.value("queen does not run on PostgreSQL " + std::to_string(major))
-		.sql("::text AS message, ")
-		.value("It needs version " + std::to_string(oldest_server) + " to " + std::to_string(newest_server) + ".")
-		.sql("::text AS detail, ")
-		.value(major < oldest_server ? "Upgrade the server first." : "Use a newer version of queen.")
-		.sql("::text AS hint");
+	return Statement("SELECT 'critical'::text AS severity, 'server_version'::text AS code, $1::text AS message, "
+					 "$2::text AS detail, $3::text AS hint",
+					 "queen does not run on PostgreSQL " + std::to_string(major),
+					 "It needs version " + std::to_string(oldest_server) + " to " + std::to_string(newest_server) + ".",
+					 major < oldest_server ? "Upgrade the server first." : "Use a newer version of queen.");
 }
 
 } // namespace
@@ -236,17 +234,13 @@ readiness(Connection &connection)
 	/* a superuser runs this in a database that somebody else owns */
 	connection.run(
 		"SELECT pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true), pg_catalog.set_config('jit', 'off', true)");
-	statement.value_or_null(configured_libraries(connection))
-		.sql("::text, ")
-		.value(needed_version)
-		.sql("::text), server AS (")
-		.sql(server_facts);
+	statement.sql("$1::text, $2::text), server AS ($3", configured_libraries(connection), needed_version, server_facts);
 	statement.sql(") SELECT severity, code, message, detail, hint FROM (SELECT ");
 	for (const Sql &rule : readiness_rules)
 	{
 		if (step > 0)
 			statement.sql(" UNION ALL SELECT ");
-		statement.value(step++).sql("::int, ").sql(rule);
+		statement.value(step++).sql("::int, $1", rule);
 	}
 	return connection.run(statement.sql(") r (step, severity, code, message, detail, hint) "
 										"ORDER BY array_position('{critical,warning}', severity), step, message"));

@@ -88,10 +88,8 @@ MessageSelection::has_state(std::string_view state) const
 Statement
 MessageSelection::content_arguments() const
 {
-	Statement arguments = Statement()
-							  .named("containing", containing)
-							  .named("matching", matching)
-							  .named("error", any_case ? OptionalText() : error);
+	Statement arguments = Statement(", containing => $1, matching => $2, error => $3", containing, matching,
+									any_case ? OptionalText() : error);
 	std::string members;
 
 	if (type == no_type)
@@ -114,7 +112,7 @@ MessageSelection::content_arguments() const
 		return arguments.named("headers", headers);
 	arguments.sql(", headers => ");
 	if (headers)
-		arguments.value(*headers).sql("::jsonb || ");
+		arguments.sql("$1::jsonb || ", *headers);
 	return arguments.value("{" + members.substr(2) + "}");
 }
 

@@ -1,5 +1,5 @@
 /*
- * statistics.h: problems, totals and pages of queues, and the parts of one queue, in the session's tenant.
+ * statistics.h: problems, pages of queues, and the parts of one queue, in the session's tenant.
  *
  * All of them need the right of an admin or pg_monitor. None takes longer with more jobs or partitions.
  * The results have the columns of the SQL functions, which docs/reference describes.
@@ -31,9 +31,6 @@ bool sees_only_some_queues(Connection &connection);
 
 /* queen.list_cron_runs */
 Result cron_runs(Connection &connection, const std::string &queue, const std::string &key);
-
-/* queen.sum_queue_stats */
-Result queue_totals(Connection &connection);
 
 struct QueueSelection
 {
@@ -67,7 +64,7 @@ Statement select_workers(Connection &connection, const OptionalText &queue);
 Result workers_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);
 
 /* As pg_stat_queen_handlers, those in trouble first; of a cluster, a row for each node. */
-Result handlers(Connection &connection, const OptionalText &queue);
+Statement select_handlers(const Connection &connection, const OptionalText &queue);
 
 /* The same beside other workers: nothing if the role may not see handlers. */
 std::optional<Result> visible_handlers(Connection &connection, const OptionalText &queue);

@@ -23,12 +23,9 @@ time_expression(const std::string &text, const std::string &now)
 						text.find_first_of(":-/+") == std::string::npos && !text.ends_with("utc");
 
 	if (!is_age)
-		return Statement().value(text == "now" ? now : is_clock ? "today " + text : text).sql("::text::timestamptz");
-	return Statement()
-		.value(now)
-		.sql("::timestamptz - ")
-		.value(text.ends_with("ago") ? text.substr(0, text.size() - 3) : text)
-		.sql("::interval");
+		return Statement("$1::text::timestamptz", text == "now" ? now : is_clock ? "today " + text : text);
+	return Statement("$1::timestamptz - $2::interval", now,
+					 text.ends_with("ago") ? text.substr(0, text.size() - 3) : text);
 }
 
 } // namespace
@@ -55,10 +52,10 @@ read_time(Connection &db, std::string_view typed, const OptionalText &now, const
 						 "Write the year first, as in 2027-01-31.");
 
 	const size_t space = zone.value_or("").find(' ');
-	Statement query = Statement("SELECT ").append(time_expression(lower_case(text), now.value_or("now")));
+	Statement query = Statement("SELECT $1", time_expression(lower_case(text), now.value_or("now")));
 
 	if (zone)
-		query.sql(" FROM set_config('TimeZone', ").value(zone->substr(0, space)).sql(", true)");
+		query.sql(" FROM set_config('TimeZone', $1, true)", zone->substr(0, space));
 	try
 	{
 		return db.run(query).value().text();

@@ -134,12 +134,8 @@ progress_of(Connection &db, const Row &job)
 		return std::nullopt;
 
 	/* The row's headers may be masked. */
-	const Result found = db.run(Statement("SELECT progress.* FROM queen.get_job(")
-									.value(job["queue"].text())
-									.sql(", ")
-									.value(job["message_id"].text())
-									.sql("), LATERAL ")
-									.sql(job_progress));
+	const Result found = db.run("SELECT progress.* FROM queen.get_job($1, $2), LATERAL $3", job["queue"].text(),
+								job["message_id"].text(), job_progress);
 
 	if (found.empty())
 		return std::nullopt;
@@ -150,9 +146,8 @@ progress_of(Connection &db, const Row &job)
 Statement
 running_progress()
 {
-	return Statement("CASE state WHEN 'running' THEN (SELECT ARRAY[nullif(amount, ''), text] FROM ")
-		.sql(job_progress)
-		.sql(") END");
+	return Statement("CASE state WHEN 'running' THEN (SELECT ARRAY[nullif(amount, ''), text] FROM $1) END",
+					 job_progress);
 }
 
 } // namespace queen::cli::queries

@@ -69,19 +69,11 @@ check_text(const Stream &in, const Line &line)
 std::string
 exported_name(Connection &connection, const Line &first)
 {
-	try
-	{
-		const Result name =
-			connection.run(Statement("SELECT ").value(std::string(first.text)).sql("::pg_catalog.json ->> 'queue'"));
+	const auto name =
+		connection.try_run({"22"}, Statement("SELECT $1::pg_catalog.json ->> 'queue'", std::string(first.text)));
 
-		if (!name.value().view().empty())
-			return name.value().text();
-	}
-	catch (const Error &error)
-	{
-		if (!error.sqlstate.starts_with("22"))
-			throw;
-	}
+	if (name && !name->value().view().empty())
+		return name->value().text();
 	throw Error("line " + std::to_string(first.number) + ": not the first line of an export",
 				"To load messages that are no export, use \"queen send\".");
 }
@@ -151,7 +143,7 @@ class Loader
 		{
 			Statement call("SELECT queen.import_queue(");
 
-			call.value(queue_).sql(", ").binary(std::move(piece_)).sql("::pg_catalog.text");
+			call.sql("$1, ", queue_).binary(std::move(piece_)).sql("::pg_catalog.text");
 			call.sql(options_.append ? Sql(", true") : Sql(", false"));
 			connection_.send(call.sql(options_.new_ids ? Sql(", true)") : Sql(", false)")));
 			is_sent_ = true;
@@ -240,7 +232,7 @@ export_queue(Connection &connection, const std::string &queue, const std::functi
 	std::int64_t size = 0;
 
 	lift_timeouts(connection);
-	connection.send(Statement("SELECT queen.export_queue(").value(queue).sql(")"), Format::binary);
+	connection.send(Statement("SELECT queen.export_queue($1)", queue), Format::binary);
 	connection.receive([&](const Result &row) {
 		if (piece.size() >= export_piece)
 		{

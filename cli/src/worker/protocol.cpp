@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include <charconv>
 #include <climits>
 #include <cstring>
 
@@ -64,7 +63,7 @@ normalize(Connection &connection, std::string &json)
 {
 	try
 	{
-		json = run_in_time(connection, Statement("SELECT ").value(json).sql("::jsonb")).value().text();
+		json = run_in_time(connection, Statement("SELECT $1::jsonb", json)).value().text();
 	}
 	catch (const Error &error)
 	{
@@ -82,14 +81,11 @@ read_needs(Connection &connection, const Delivery &delivery)
 
 	for (OptionalText after; members.size() <= longest_needs;)
 	{
-		const Result found =
-			run_in_time(connection, Statement("SELECT outcome, result FROM queen.await_step(")
-										.value(delivery.message_id)
-										.sql(", ")
-										.value(delivery.lease)
-										.sql(", 'needs', NULL, jsonb_build_object('wait', false, 'after', ")
-										.value_or_null(after)
-										.sql("::uuid))"));
+		const Result found = run_in_time(
+			connection,
+			Statement("SELECT outcome, result FROM queen.await_step($1, $2, 'needs', NULL, jsonb_build_object('wait', "
+					  "false, 'after', $3::uuid))",
+					  delivery.message_id, delivery.lease, after));
 
 		if (found[0]["result"].is_null())
 			throw Error("the server says " + found[0]["outcome"].text());
@@ -212,11 +208,10 @@ outcome_word(Verdict::Kind kind)
 std::string
 storable_text(Connection &connection, std::string_view words)
 {
-	const char *encoding = PQparameterStatus(connection.get(), "server_encoding");
 	std::string text = for_terminal(words, true);
 
 	/* another encoding may lack some of its characters */
-	if (encoding == nullptr || std::strcmp(encoding, "UTF8") != 0)
+	if (connection.server_encoding() != "UTF8")
 		std::replace_if(
 			text.begin(), text.end(), [](char byte) { return (byte & 0x80) != 0; }, '?');
 	return text;
@@ -225,11 +220,9 @@ storable_text(Connection &connection, std::string_view words)
 std::optional<double>
 amount_in(std::string_view word)
 {
-	double amount = -1;
-	const char *end = word.data() + word.size();
-	const bool is_number = std::from_chars(word.data(), end, amount).ptr == end;
+	const std::optional<double> amount = parsed<double>(word);
 
-	return is_number && amount >= 0 && amount <= 1e18 ? std::optional(amount) : std::nullopt;
+	return amount >= 0 && amount <= 1e18 ? amount : std::nullopt;
 }
 
 /* The words are "DONE/TOTAL TEXT" or "DONE TEXT". Any others are all text. */
@@ -260,7 +253,7 @@ drop_unstorable_result(Connection &connection, Verdict &verdict, const Delivery 
 	{
 		if (delivery.is_needed || connection.server_encoding() != "UTF8" ||
 			verdict.result.find("\\u0000") != std::string::npos)
-			run_in_time(connection, Statement("SELECT ").value(verdict.result).sql("::jsonb IS NULL"));
+			run_in_time(connection, Statement("SELECT $1::jsonb IS NULL", verdict.result));
 	}
 	catch (const Error &error)
 	{
@@ -373,11 +366,9 @@ Protocol::declare(Connection &connection)
 		sources, options_.retries ? ",\"defaults\":" + json_string(*options_.retries) : "");
 	const std::string options = fmt::format(R"({{"repeat":{},"uptime":{},"on_node":{}}})", has_declared_,
 											(Clock::now() - identity_.started_at) / 1s, node_.has_value());
-	const Result result = run_in_time(connection, Statement("SELECT queen.worker_declare(")
-													  .value(identity_.id)
-													  .named("declaration", declaration)
-													  .named("options", options)
-													  .sql(")"));
+	const Result result =
+		run_in_time(connection, Statement("SELECT queen.worker_declare($1, declaration => $2, options => $3)",
+										  identity_.id, declaration, options));
 
 	has_declared_ |= JsonParts(result.value().view())["done"].is_true();
 	return reply_of(result);
@@ -386,10 +377,8 @@ Protocol::declare(Connection &connection)
 Statement
 Protocol::subscription(const std::string &queue) const
 {
-	return Statement("SELECT queen_cluster.worker_declare(")
-		.value(identity_.id)
-		.named("declaration", "{\"sources\":[" + source(queue, false) + "]}")
-		.sql(")");
+	return Statement("SELECT queen_cluster.worker_declare($1, declaration => $2)", identity_.id,
+					 "{\"sources\":[" + source(queue, false) + "]}");
 }
 
 /* A server that is no longer this node refuses a call that would take something. */
@@ -398,11 +387,8 @@ Protocol::queues_of(const Call &call) const
 {
 	if (!node_ || call.slots == 0)
 		return Statement().array(options_.queues);
-	return Statement("array_prepend(")
-		.append(routed_queue(options_.queues[0], node_))
-		.sql(", ")
-		.array(std::vector(options_.queues.begin() + 1, options_.queues.end()))
-		.sql("::text[])");
+	return Statement("array_prepend($1, $2::text[])", routed_queue(options_.queues[0], node_),
+					 std::vector(options_.queues.begin() + 1, options_.queues.end()));
 }
 
 /*
@@ -434,17 +420,11 @@ Reply
 Protocol::wait(Connection &connection, const Call &call) const
 {
 	/* without a slot, a call does not even look */
-	const Statement statement = Statement("CALL queen.worker_wait(")
-									.value(identity_.id)
-									.sql(", ")
-									.append(queues_of(call))
-									.sql(", ")
-									.array(std::vector(options_.queues.size(), options_.group_name()))
-									.named("slots", std::to_string(call.looks ? 1 : call.slots))
-									.named("reports", json_of_reports(connection, call.reports))
-									.named("timeout", fmt::format("{} ms", call.timeout.count()))
-									.named("options", options_of(connection, call))
-									.sql(")");
+	const Statement statement =
+		Statement("CALL queen.worker_wait($1, $2, $3, slots => $4, reports => $5, timeout => $6, options => $7)",
+				  identity_.id, queues_of(call), std::vector(options_.queues.size(), options_.group_name()),
+				  std::to_string(call.looks ? 1 : call.slots), json_of_reports(connection, call.reports),
+				  fmt::format("{} ms", call.timeout.count()), options_of(connection, call));
 	Reply reply = reply_of(
 		run_in_time(connection, statement, statement_limit + std::chrono::floor<std::chrono::seconds>(call.timeout)));
 
@@ -461,8 +441,7 @@ Protocol::wait(Connection &connection, const Call &call) const
 void
 Protocol::wake(Connection &connection) const
 {
-	run_in_time(connection,
-				Statement("SELECT queen.worker_report(").value(identity_.id).sql(R"(, NULL, '{"wake": true}'))"));
+	run_in_time(connection, Statement(R"(SELECT queen.worker_report($1, NULL, '{"wake": true}'))", identity_.id));
 }
 
 } // namespace queen::cli

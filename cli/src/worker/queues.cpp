@@ -9,46 +9,24 @@ namespace queen::cli
 QueueKind
 kind_of_queue(Connection &connection, const std::string &queue)
 {
-	try
-	{
-		const Result found = connection.run(Statement("SELECT kind FROM ")
-												.sql(connection.is_proxy() ? Sql("queen_cluster") : Sql("queen"))
-												.sql(".describe_queues(")
-												.value(queue)
-												.sql(")"));
+	const auto found =
+		connection.try_run({"42501"}, Statement("SELECT kind FROM $1.describe_queues($2)", connection.schema(), queue));
 
-		return found.empty() ? QueueKind::unknown : found.value().view() == "log" ? QueueKind::log : QueueKind::work;
-	}
-	catch (const Error &error)
-	{
-		/* a right that is limited to a consumer group does not cover this call, and is of use only for a log */
-		if (error.sqlstate != "42501")
-			throw;
+	/* a right that is limited to a consumer group does not cover this call, and is of use only for a log */
+	if (!found)
 		return QueueKind::log;
-	}
+	return found->empty() ? QueueKind::unknown : found->value().view() == "log" ? QueueKind::log : QueueKind::work;
 }
 
 bool
 has_only_named_groups(Connection &connection, const std::string &queue)
 {
-	try
-	{
-		return connection
-			.run(Statement("SELECT bool_and(consumer_group <> 'default') IS TRUE FROM ")
-					 .sql(connection.is_proxy() ? Sql("queen_cluster") : Sql("queen"))
-					 .sql(".list_groups(")
-					 .value(queue)
-					 .sql(")"))
-			.value()
-			.boolean();
-	}
-	catch (const Error &error)
-	{
-		/* the declaration says more about a missing right or queue */
-		if (error.sqlstate != "42501" && error.sqlstate != "42704" && error.sqlstate != "42809")
-			throw;
-		return false;
-	}
+	/* the declaration says more about a missing right or queue */
+	const auto found = connection.try_run(
+		{"42501", "42704", "42809"},
+		Statement("SELECT bool_and(consumer_group <> 'default') FROM $1.list_groups($2)", connection.schema(), queue));
+
+	return found && found->value().boolean();
 }
 
 bool
@@ -57,15 +35,13 @@ has_messages(Connection &connection, QueueKind kind, const Statement &queue, con
 	Statement call("SELECT EXISTS (SELECT FROM ");
 
 	if (kind == QueueKind::log)
-		call.sql("queen.lag(").append(queue).named("consumer_group", group).sql(") WHERE lag > 0)");
+		call.sql("queen.lag($1, consumer_group => $2) WHERE lag > 0)", queue, group);
 	else
 		/* Only a count misses nothing, and only a list tells a postponed job from a timer. It has the timers last. */
-		call.sql("queen.count_jobs(")
-			.append(queue)
-			.sql(", 'ready, running, retrying') WHERE count > 0) OR EXISTS (SELECT FROM queen.list_jobs(")
-			.append(queue)
-			.sql(", 'ready, running, retrying, scheduled', max_rows => 1) "
-				 "WHERE state <> 'scheduled' OR wait_reason = 'postponed')");
+		call.sql("queen.count_jobs($1, 'ready, running, retrying') WHERE count > 0) "
+				 "OR EXISTS (SELECT FROM queen.list_jobs($1, 'ready, running, retrying, scheduled', max_rows => 1) "
+				 "WHERE state <> 'scheduled' OR wait_reason = 'postponed')",
+				 queue);
 	try
 	{
 		const auto has_any = [&] { return connection.run(call).value().boolean(); };
@@ -75,11 +51,9 @@ has_messages(Connection &connection, QueueKind kind, const Statement &queue, con
 		if (has_any())
 			return true;
 		/* the last job may have ended another's wait: a take without a worker or slots makes that one ready */
-		connection.run(Statement("SELECT queen.worker_take(NULL, ARRAY[")
-						   .append(queue)
-						   .sql("], slots => 0) FROM queen.list_jobs(")
-						   .append(queue)
-						   .sql(", 'waiting', max_rows => 1)"));
+		connection.run("SELECT queen.worker_take(NULL, ARRAY[$1], slots => 0) "
+					   "FROM queen.list_jobs($1, 'waiting', max_rows => 1)",
+					   queue);
 		return has_any();
 	}
 	catch (const Error &error)

@@ -34,10 +34,9 @@ Server::prepare(Connection &connection) const
 	};
 
 	/* Behind a pooler, the setting would reach other clients. A pooler makes up the process id that it announces. */
-	const Result set =
-		connection.run(Statement("SELECT set_config('default_transaction_isolation', 'read committed', false)"
-								 " WHERE pg_backend_pid() = ")
-						   .value(PQbackendPID(connection.get())));
+	const Result set = connection.run("SELECT set_config('default_transaction_isolation', 'read committed', false) "
+									  "WHERE pg_backend_pid() = $1",
+									  PQbackendPID(connection.get()));
 
 	connection.is_direct = !set.empty();
 }

@@ -12,6 +12,7 @@
 #include <algorithm>
 
 #include "base/error.h"
+#include "base/text.h"
 
 namespace queen::cli
 {
@@ -45,17 +46,13 @@ uuid_text(unsigned char *bytes, int version)
 std::vector<std::string>
 signing_keys(std::string_view secrets)
 {
-	constexpr const char *space = " \t\r\n";
 	constexpr const char *hint = "Make one with: echo whsec_$(openssl rand -base64 32)";
 	constexpr std::string_view prefix = "whsec_";
 	std::vector<std::string> keys;
 
-	for (size_t at = 0; (at = secrets.find_first_not_of(space, at)) != std::string_view::npos;)
+	for (const std::string &secret : words_in(secrets))
 	{
-		const std::string_view secret = secrets.substr(at, secrets.find_first_of(space, at) - at);
-
-		at += secret.size();
-		keys.push_back(from_base64(std::string(secret.substr(secret.starts_with(prefix) ? prefix.size() : 0))));
+		keys.push_back(from_base64(secret.substr(secret.starts_with(prefix) ? prefix.size() : 0)));
 		if (keys.back().size() < shortest_key)
 			throw UsageError("the secret must be at least " + std::to_string(shortest_key) + " bytes in base64", hint);
 	}

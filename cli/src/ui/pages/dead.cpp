@@ -119,12 +119,10 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 {
 	/* Python names its exception last, so read as much of an error as the server does for its cause */
 	const Result letters = request.db().run(
-		Statement("SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, ")
-			.append(request.db().left("error", 65536))
-			.sql(" AS error, ")
-			.append(queries::brief_content(request.db()))
-			.sql(" ")
-			.append(selection.page(request.db(), request.text("after"), letters_per_page + 1)));
+		"SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, "
+		"$1 AS error, $2 $3",
+		request.db().left("error", 65536), queries::brief_content(request.db()),
+		selection.page(request.db(), request.text("after"), letters_per_page + 1));
 
 	for (int i = 0; i < letters.size(); i++)
 	{
@@ -186,9 +184,7 @@ show_queue(Request &request, const std::string &queue)
 								 {"exact", Data::exact(value)},
 								 {"without", request.url.with(name, {}).with("after", {})}});
 	/* without the right, or the queue, there is nothing to show */
-	needing_right("reader", [&] {
-		request.db().run(Statement("SELECT FROM queen.search_dead(").value(queue).sql(", max_rows => 1)"));
-	});
+	needing_right("reader", [&] { request.db().run("SELECT FROM queen.search_dead($1, max_rows => 1)", queue); });
 	request.part(data["grouped"], [&](Data &part) {
 		has_letters = add_causes(part, request, selection, wants_all ? most_causes : causes_of_one_queue,
 								 wants_all ? INT32_MAX : most_examined) > 0;
@@ -249,8 +245,7 @@ download(Request &request)
 	if (!is_csv && format != "ndjson")
 		throw UsageError("invalid format \"" + format + "\"", "Valid formats are ndjson and csv.");
 	/* now an error can still become a page */
-	needing_right("reader",
-				  [&] { request.db().run(Statement("SELECT ").append(selection.page(request.db(), {}, 1))); });
+	needing_right("reader", [&] { request.db().run("SELECT $1", selection.page(request.db(), {}, 1)); });
 	/* a file cannot carry a warning */
 	request.db().require_all_nodes("a download");
 	return Response::download(file_name_for((request.mask.is_on() ? "masked-" : "") + selection.queue, format),

@@ -1,7 +1,6 @@
 /*
  * flows.cpp: the list of unfinished flows. A flow is shown as its last job, which waits and which no other job needs.
  */
-#include "output/units.h"
 #include "queries/job_types.h"
 #include "queries/queue_list.h"
 #include "queries/search.h"
@@ -26,22 +25,15 @@ Result
 waiting_jobs_of(Request &request, const std::string &queue, int max_rows)
 {
 	return request.db().run(
-		Statement("SELECT message_id, created_at, resume_after, wait_reason, wait_detail, ordinality, is_flow, s.*, ")
-			.append(queries::brief_content(request.db()))
-			.sql(" FROM (SELECT * FROM queen.list_jobs(")
-			.value(queue)
-			.sql(", 'waiting', order_by => 'oldest'")
-			.named("after", request.text("after"))
-			.named("max_rows", examined_jobs)
-			.sql(") WITH ORDINALITY l, LATERAL (SELECT message_id IS NOT NULL AND NOT EXISTS (SELECT FROM ")
-			.sql(R"(queen.list_steps(l.queue, l.message_id, '{"only": "dependents", "max_rows": 1}')) OFFSET 0) )")
-			.sql("f (is_flow) WHERE is_flow OR message_id IS NULL OR ordinality = ")
-			.value(examined_jobs)
-			.sql(" LIMIT ")
-			.value(max_rows + 1)
-			.sql(") j LEFT JOIN LATERAL (SELECT step, kind, state, total, ended, completed FROM ")
-			.sql(R"(queen.list_steps(j.queue, j.message_id, '{"only": "steps"}') )")
-			.sql("WHERE is_flow AND state = 'waiting' LIMIT 1) s ON true ORDER BY ordinality"));
+		"SELECT message_id, created_at, resume_after, wait_reason, wait_detail, ordinality, is_flow, s.*, $1 "
+		"FROM (SELECT * FROM queen.list_jobs($2, 'waiting', order_by => 'oldest', after => $3, "
+		"max_rows => $4) WITH ORDINALITY l, "
+		"LATERAL (SELECT message_id IS NOT NULL AND NOT EXISTS (SELECT FROM queen.list_steps(l.queue, l.message_id, "
+		R"('{"only": "dependents", "max_rows": 1}')) OFFSET 0) f (is_flow) WHERE is_flow OR message_id IS NULL )"
+		"OR ordinality = $4 LIMIT $5) j LEFT JOIN LATERAL (SELECT step, kind, state, total, ended, completed "
+		R"(FROM queen.list_steps(j.queue, j.message_id, '{"only": "steps"}') )"
+		"WHERE is_flow AND state = 'waiting' LIMIT 1) s ON true ORDER BY ordinality",
+		queries::brief_content(request.db()), queue, request.text("after"), examined_jobs, max_rows + 1);
 }
 
 void

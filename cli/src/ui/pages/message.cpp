@@ -283,17 +283,11 @@ redirect_to_id(Request &request)
 	const std::string queue = request.required("queue");
 	const std::string partition = request.required("partition");
 	const std::int64_t offset = request.integer("offset", 0, 0, INT64_MAX);
-	const Result found = run_with_right(request.db(), "consumer",
-										Statement("SELECT message_id FROM queen.peek(")
-											.value(queue)
-											.named("partition", partition)
-											.named("from_offset", offset)
-											.sql(", max_messages => 1) WHERE msg_offset = ")
-											.value(offset));
+	const OptionalText id = id_at_offset(request.db(), queue, partition, offset);
 
-	if (found.empty())
+	if (!id)
 		throw NotFound(fmt::format("partition \"{}\" has no message at offset {}", partition, offset));
-	return Response::redirect(request.url.with("offset", {}).with("id", found.value().text()));
+	return Response::redirect(request.url.with("offset", {}).with("id", id));
 }
 
 Response

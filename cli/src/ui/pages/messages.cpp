@@ -179,13 +179,12 @@ Counts
 Search::collected_counts(Data &data)
 {
 	const Result sums =
-		db_.run(Statement("SELECT sum(scheduled) AS scheduled, sum(ready) FILTER (WHERE kind = 'work') AS ready, "
-						  "sum(running) AS running, sum(retrying) AS retrying, sum(dead) AS dead, "
-						  "sum(messages) FILTER (WHERE kind = 'log') AS retained, max(collected_at) AS collected_at, "
-						  "bool_or(kind = 'work' AND (messages <= ready + in_flight) IS NOT TRUE) AS may_wait "
-						  "FROM queen.describe_queues(")
-					.value_or_null(queue_)
-					.sql(")"));
+		db_.run("SELECT sum(scheduled) AS scheduled, sum(ready) FILTER (WHERE kind = 'work') AS ready, "
+				"sum(running) AS running, sum(retrying) AS retrying, sum(dead) AS dead, "
+				"sum(messages) FILTER (WHERE kind = 'log') AS retained, max(collected_at) AS collected_at, "
+				"bool_or(kind = 'work' AND (messages <= ready + in_flight) IS NOT TRUE) AS may_wait "
+				"FROM queen.describe_queues($1)",
+				queue_);
 	Counts counts;
 
 	for (const char *state : {"scheduled", "ready", "running", "retrying", "dead", "retained"})
@@ -454,10 +453,9 @@ Search::fill_causes(Data &cards) const
 			if (wants_failed_ || selection_.has_state(failed))
 				add_cause_card(cards, request_, {*queue_, selection_.type, failed});
 	if (!queue_ && state == "retrying")
-		for (const Row row :
-			 db_.run(Statement("SELECT queue FROM queen.describe_queues() WHERE kind = 'work' AND retrying > 0 "
-							   "ORDER BY retrying DESC, queue LIMIT ")
-						 .value(queues_with_causes)))
+		for (const Row row : db_.run("SELECT queue FROM queen.describe_queues() WHERE kind = 'work' AND retrying > 0 "
+									 "ORDER BY retrying DESC, queue LIMIT $1",
+									 queues_with_causes))
 			add_cause_card(cards, request_, {row["queue"].text(), selection_.type, "retrying"});
 }
 
@@ -487,8 +485,8 @@ messages_page(Request &request)
 		search.fill_tabs(list);
 		search.fill_actions(list);
 		search.fill_causes(data["cause_cards"]);
-		for (const Row row : request.db().run(
-				 Statement("SELECT queue FROM queen.describe_queues() LIMIT ").value(std::int64_t{most_suggestions})))
+		for (const Row row :
+			 request.db().run("SELECT queue FROM queen.describe_queues() LIMIT $1", std::int64_t{most_suggestions}))
 			data["suggestions"].add({{"name", row["queue"]}});
 	});
 

@@ -87,7 +87,7 @@ add_statistics(Data &data, Request &request, const Result &busiest)
 		if (is_internal(queue))
 			internal.push_back(queue);
 	is_complete &= request.part(data["totals"], [&](Data &part) {
-		const Result sum = queries::queue_totals(db);
+		const Result sum = db.run("SELECT * FROM queen.sum_queue_stats()");
 
 		if (sum[0]["queues"].is_null())
 			return;

@@ -88,9 +88,8 @@ QueuePage::add_rows(Data &part, const char *list, const Result &rows, const std:
 void
 QueuePage::count_now(Data &data)
 {
-	const Result counts = db_.run(Statement("SELECT * FROM queen.count_jobs(")
-									  .value(name_)
-									  .sql(", 'ready, running, scheduled, retrying, dead, waiting')"));
+	const Result counts =
+		db_.run("SELECT * FROM queen.count_jobs($1, 'ready, running, scheduled, retrying, dead, waiting')", name_);
 
 	for (const Row row : counts)
 		if (row["state"].view() == "waiting")
@@ -116,13 +115,10 @@ QueuePage::add_groups(Data &part)
 	const Result groups =
 		!queue_["collected_at"].is_null()
 			? queries::groups_of(db_, name_, rows_of("groups") + 1)
-			: db_.run(
-				  Statement(
-					  "SELECT consumer_group, paused, lag AS ready, NULL AS in_flight, NULL AS blocked, NULL AS completed, "
-					  "NULL AS consumers, NULL AS unused, extract(epoch FROM now() - oldest_at) AS oldest_ready_age "
-					  "FROM queen.list_groups(")
-					  .value(name_)
-					  .sql(") ORDER BY 1"));
+			: db_.run("SELECT consumer_group, paused, lag AS ready, NULL AS in_flight, NULL AS blocked, "
+					  "NULL AS completed, NULL AS consumers, NULL AS unused, "
+					  "extract(epoch FROM now() - oldest_at) AS oldest_ready_age FROM queen.list_groups($1) ORDER BY 1",
+					  name_);
 
 	add_rows(part, "groups", groups, [&](Row row) -> Data {
 		const std::string group = row["consumer_group"].text();
@@ -198,12 +194,10 @@ QueuePage::add_limits(Data &part)
 void
 QueuePage::add_key_limits(Data &part)
 {
-	const Result keys = db_.run(
-		Statement("SELECT key, (SELECT string_agg(o.key || ' ' || o.value, ', ') FROM jsonb_each_text(options) o) "
-				  "AS limits FROM queen.list_key_limits(")
-			.value(name_)
-			.named("max_rows", rows_of("own-limits") + 1)
-			.sql(")"));
+	const Result keys =
+		db_.run("SELECT key, (SELECT string_agg(o.key || ' ' || o.value, ', ') "
+				"FROM jsonb_each_text(options) o) AS limits FROM queen.list_key_limits($1, max_rows => $2)",
+				name_, rows_of("own-limits") + 1);
 
 	add_rows(part, "own-limits", keys, [&](Row row) -> Data {
 		return {{"key", row["key"]},
@@ -231,10 +225,9 @@ void
 QueuePage::add_options(Data &part)
 {
 	const Result options =
-		db_.run(Statement("SELECT o.key, o.value #>> '{}' AS value, nullif(o.source, 'server') AS source "
-						  "FROM queen.describe_queues(")
-					.value(name_)
-					.sql(") q, queen.list_options(q.queue) o (key) ORDER BY o.key COLLATE \"C\""));
+		db_.run("SELECT o.key, o.value #>> '{}' AS value, nullif(o.source, 'server') AS source "
+				R"(FROM queen.describe_queues($1) q, queen.list_options(q.queue) o (key) ORDER BY o.key COLLATE "C")",
+				name_);
 
 	for (const Row row : options)
 	{

@@ -55,27 +55,16 @@ find_rules(Request &request, const OptionalText &queue, const OptionalText &key)
 	const OptionalText after_queue = queue ? queue : request.text("rules_queue");
 	const auto query = [&](const Statement &queues) {
 		return Statement(
-				   "SELECT queue, timer_key, cron, timezone, next_at, last_at, last_at > now() AS was_early, last_error, ")
-			.append(queries::brief_content(request.db()))
-			.sql(last_outcome)
-			.sql(" FROM (SELECT queue FROM ")
-			.append(queues)
-			.sql(" WHERE queue COLLATE \"C\" >= ")
-			.value(after_queue.value_or(""))
-			.sql(" ORDER BY queue COLLATE \"C\") q, queen.list_cron_rules(queue, CASE WHEN queue = ")
-			.value(after_queue.value_or(""))
-			.sql(" THEN ")
-			.value_or_null(request.text("rules_after"))
-			.sql(" END, ")
-			.value(key ? INT32_MAX : rows_per_page + 1)
-			.sql(") r WHERE timer_key = coalesce(")
-			.value_or_null(key)
-			.sql(", timer_key) ORDER BY queue COLLATE \"C\", timer_key COLLATE \"C\" LIMIT ")
-			.value(rows_per_page + 1);
+			"SELECT queue, timer_key, cron, timezone, next_at, last_at, last_at > now() AS was_early, "
+			R"(last_error, $1$2 FROM (SELECT queue FROM $3 WHERE queue COLLATE "C" >= $4 )"
+			R"(ORDER BY queue COLLATE "C") q, queen.list_cron_rules(queue, CASE WHEN queue = $4 THEN $5 END, $6) r )"
+			R"(WHERE timer_key = coalesce($7, timer_key) ORDER BY queue COLLATE "C", timer_key COLLATE "C" LIMIT $8)",
+			queries::brief_content(request.db()), last_outcome, queues, after_queue.value_or(""),
+			request.text("rules_after"), key ? INT32_MAX : rows_per_page + 1, key, rows_per_page + 1);
 	};
 
 	if (queue)
-		return request.db().run(query(Statement("(SELECT ").value(*queue).sql("::text AS queue) q")));
+		return request.db().run(query(Statement("(SELECT $1::text AS queue) q", *queue)));
 	return queries::over_managed_queues(request.db(), [&](Sql queues) { return query(Statement(queues)); });
 }
 
@@ -125,28 +114,19 @@ timers_query(Connection &db, const std::string &queue, bool as_jobs, const Optio
 	if (as_jobs)
 		return Statement("SELECT timer_key, message_id, run_at AS deliver_at, resume_after, NULL AS partition, "
 						 "CASE WHEN wait_reason = 'timer_failed' THEN last_error END AS last_error, "
-						 "headers ? 'queen_cron' AND timer_key IS NOT NULL AS is_of_rule, ")
-			.append(queries::brief_content(db))
-			.sql(" FROM queen.list_jobs(")
-			.value(queue)
-			.sql(", 'scheduled'")
-			.named("after", after)
-			.named("max_rows", max_rows)
-			.sql(")");
+						 "headers ? 'queen_cron' AND timer_key IS NOT NULL AS is_of_rule, $1 "
+						 "FROM queen.list_jobs($2, 'scheduled', after => $3, max_rows => $4)",
+						 queries::brief_content(db), queue, after, max_rows);
 
 	Statement query = Statement("SELECT t.timer_key, t.message_id, t.deliver_at, t.timer_key AS resume_after, "
-								"nullif(t.partition, 'Default') AS partition, t.last_error, false AS is_of_rule, ")
-						  .append(queries::brief_content(db));
+								"nullif(t.partition, 'Default') AS partition, t.last_error, false AS is_of_rule, $1",
+								queries::brief_content(db));
 
 	if (key)
-		return query.sql(" FROM queen.peek_timer(").value(queue).sql(", ").value(*key).sql(") t");
-	return query.sql(" FROM queen.list_timers(")
-		.value(queue)
-		.named("after_key", after)
-		.named("max_rows", max_rows)
-		.sql(") l, queen.peek_timer(")
-		.value(queue)
-		.sql(", l.timer_key) t");
+		return query.sql(" FROM queen.peek_timer($1, $2) t", queue, *key);
+	return query.sql(
+		" FROM queen.list_timers($1, after_key => $2, max_rows => $3) l, queen.peek_timer($1, l.timer_key) t", queue,
+		after, max_rows);
 }
 
 Data
@@ -195,10 +175,7 @@ void
 add_timers_of_one_queue(Data &part, Request &request, const std::string &queue)
 {
 	/* a queue may have timers before it exists */
-	const bool is_work =
-		!request.db()
-			 .run(Statement("SELECT FROM queen.describe_queues(").value(queue).sql(") WHERE kind = 'work'"))
-			 .empty();
+	const bool is_work = !request.db().run("SELECT FROM queen.describe_queues($1) WHERE kind = 'work'", queue).empty();
 	const OptionalText after = add_timers(part, request, queue, is_work, rows_per_page);
 
 	add_paging(part, request, request.url.with("after", {}),
@@ -211,16 +188,12 @@ add_timers_of_all_queues(Data &part, Request &request)
 {
 	const std::int64_t first = request.integer("from", 0, 0, INT32_MAX);
 	const Result queues = queries::over_managed_queues(request.db(), [&](Sql all) {
-		return Statement("SELECT queue, kind FROM ")
-			.sql(all)
-			.sql(" WHERE EXISTS (SELECT FROM queen.list_timers(queue, max_rows => 1))")
-			.sql(or_has_postponed_jobs)
+		return Statement(
+				   "SELECT queue, kind FROM $1 WHERE EXISTS (SELECT FROM queen.list_timers(queue, max_rows => 1)) $2",
+				   all, or_has_postponed_jobs)
 			/* next_timer needs all nodes */
 			.sql(request.db().has_left_out_node ? Sql(" ORDER BY ") : Sql(" ORDER BY queen.next_timer(queue), "))
-			.sql("queue OFFSET ")
-			.value(first)
-			.sql(" LIMIT ")
-			.value(queues_per_page + 1);
+			.sql("queue OFFSET $1 LIMIT $2", first, queues_per_page + 1);
 	});
 
 	for (int i = 0; i < std::min(queues.size(), queues_per_page); i++)
