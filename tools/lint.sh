@@ -24,7 +24,7 @@ files sql cluster -name '*.sql' | xargs -r perl tools/lint_sql.pl || failed=1
 
 # shellcheck disable=SC2016 # awk's
 verdict "cli: dependencies run one way" "$(cxx cli/src | xargs awk -F '[/"]' '
-	BEGIN { for (n = split("base db command output input queries looking actions metrics cluster transfer worker ui dev commands main.cpp", order, " "); n; n--) rank[order[n]] = n }
+	BEGIN { for (n = split("base db command output input queries looking actions metrics cluster worker transfer ui dev commands main.cpp", order, " "); n; n--) rank[order[n]] = n }
 	FNR == 1 { split(FILENAME, path, "/"); if (!(path[3] in rank)) print FILENAME ": its folder has no place in tools/lint.sh" }
 	/^#include ".*\// && rank[$2] > rank[path[3]] { print FILENAME ": " $0 }')"
 
