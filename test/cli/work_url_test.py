@@ -115,6 +115,7 @@ def retry_after(db):
     date = {"Date": "Mon, 01 Jan 2001 00:00:00 GMT", "Retry-After": "Mon, 01 Jan 2001 02:00:00 GMT"}
     for status, headers, expected in [(500, {"Retry-After": "3600"}, ("retrying", 1, 60)),
                                       (500, date, ("retrying", 1, 120)),
+                                      (500, {"retry-after": " 3600\t"}, ("retrying", 1, 60)),
                                       (429, {"Retry-After": "3600"}, ("scheduled", 0, 60)),
                                       (503, {"Retry-After": "9" * 30}, ("scheduled", 0, 24 * 60)),
                                       (500, {"Retry-After": "soon"}, ("ready", 1, None))]:
@@ -245,11 +246,13 @@ def gone(db):
 @test
 def broken_reuse(db):
     """a request whose reused connection breaks is not repeated behind the worker's back"""
-    answers = iter([204, None, 204])
+    answers = iter([204, None, 204, None, 204])
     create(db)
     send(db, 1, 2, queues=["log"])
+    db.sql("SELECT queen.push_bytes('log', '', 'p')")   # libcurl needs no rewinding to repeat an empty body
     with Endpoint(lambda request: next(answers)) as endpoint:
-        equal([row["outcome"] for row in drain(db, endpoint, "log")], ["completed", "returned", "completed"])
+        equal([row["outcome"] for row in drain(db, endpoint, "log")],
+              ["completed", "returned", "completed", "returned", "completed"])
 
 
 @test

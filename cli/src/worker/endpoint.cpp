@@ -3,6 +3,8 @@
  *
  * The address comes from the command line alone: no redirect is followed, and what a message contributes to the headers
  * is encoded. An error never names the URL, and quotes the response only with the credentials taken out.
+ *
+ * The program must run with the libcurl of RHEL 9, which is 7.76.
  */
 #include "worker/endpoint.h"
 
@@ -19,10 +21,6 @@
 #include "worker/error_text.h"
 #include "worker/results.h"
 #include "worker/signature.h"
-
-/* The rest of the program must start with an older libcurl than it was built for, such as that of RHEL 9. */
-#pragma weak curl_easy_header
-#pragma weak curl_url_strerror
 
 namespace queen::cli
 {
@@ -56,6 +54,15 @@ is_named(const std::string &header, std::string_view name)
 	return strncasecmp(header.c_str(), name.data(), name.size()) == 0;
 }
 
+std::string
+value_of(const std::string &header)
+{
+	const char *blanks = " \t\r\n";
+	const size_t start = header.find_first_not_of(blanks, header.find(':') + 1);
+
+	return start == std::string::npos ? "" : header.substr(start, header.find_last_not_of(blanks) + 1 - start);
+}
+
 /* Returns its value. */
 std::string
 check_header(const std::string &header, size_t number)
@@ -65,9 +72,9 @@ check_header(const std::string &header, size_t number)
 		return std::isalnum(byte) || (byte != 0 && std::strchr("!#$%&'*+-.^_`|~", byte));
 	};
 	const auto is_control = [](unsigned char byte) { return std::iscntrl(byte) && byte != '\t'; };
-	const size_t value = header.find_first_not_of(" \t", colon + 1);
+	std::string value = value_of(header);
 
-	if (colon == 0 || colon == std::string::npos || value == std::string::npos ||
+	if (colon == 0 || colon == std::string::npos || value.empty() ||
 		!std::all_of(header.data(), header.data() + colon, is_token) ||
 		std::any_of(header.begin(), header.end(), is_control))
 		throw UsageError(fmt::format("header {} of option --header is invalid", number),
@@ -77,7 +84,7 @@ check_header(const std::string &header, size_t number)
 		if (is_named(header, name))
 			throw UsageError(
 				fmt::format("header {} cannot be set, because it describes the message", header.substr(0, colon)));
-	return header.substr(value, header.find_last_not_of(" \t") + 1 - value);
+	return value;
 }
 
 /* Add the text and its parts, unless they are too short to be secret. */
@@ -115,9 +122,7 @@ check_url(const std::string &text)
 	std::vector<std::string> credentials;
 
 	if (parsed != CURLUE_OK || (scheme != "http" && scheme != "https"))
-		throw UsageError(fmt::format("invalid value for option --url: {}",
-									 curl_url_strerror(parsed != CURLUE_OK ? parsed : CURLUE_UNSUPPORTED_SCHEME)),
-						 "It must begin with http:// or https://.");
+		throw UsageError("invalid value for option --url", "It must be a URL that begins with http:// or https://.");
 	for (const unsigned flags : {0, CURLU_URLDECODE})
 	{
 		add_credentials(credentials, part(password.empty() ? CURLUPART_USER : CURLUPART_PASSWORD, flags), "", 1);
@@ -168,8 +173,11 @@ class EndpointHandler : public Handler
 		set(CURLOPT_TCP_KEEPALIVE, 1L);
 		set(CURLOPT_USERAGENT, "queen/" QUEEN_VERSION);
 		set(CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(connect_timeout.count()));
-		set(CURLOPT_PREREQFUNCTION, before_request);
-		set(CURLOPT_PREREQDATA, this);
+		set(CURLOPT_VERBOSE, 1L);
+		set(CURLOPT_DEBUGFUNCTION, notice_request);
+		set(CURLOPT_DEBUGDATA, this);
+		set(CURLOPT_SOCKOPTFUNCTION, refuse_repetition);
+		set(CURLOPT_SOCKOPTDATA, this);
 		set(CURLOPT_HEADERFUNCTION, receive<false>);
 		set(CURLOPT_HEADERDATA, this);
 		set(CURLOPT_WRITEFUNCTION, receive<true>);
@@ -190,6 +198,7 @@ class EndpointHandler : public Handler
 		const HeaderList headers = headers_for(lease.delivery, content);
 		const Milliseconds timeout = lease.delivery.time_limit;
 
+		response_headers_.clear();
 		body_.clear();
 		received_ = 0;
 		most_received_ = longest_response + (lease.delivery.wants_result ? longest_result : 0);
@@ -212,12 +221,13 @@ class EndpointHandler : public Handler
 					lease.interruption != nullptr ? lease.interruption.load() : lease_ran_out};
 
 		const long system_error = number(CURLINFO_OS_ERRNO);
-		std::string error =
-			*result == CURLE_ABORTED_BY_CALLBACK ? "the connection was closed" : curl_easy_strerror(*result);
+		std::string error = curl_easy_strerror(*result);
 
 		if (was_sent_ && *result == CURLE_OPERATION_TIMEDOUT)
 			return timed_out(timeout);
-		if (*result == CURLE_COULDNT_CONNECT && system_error != 0)
+		if (was_sent_ && (*result == CURLE_ABORTED_BY_CALLBACK || *result == CURLE_COULDNT_CONNECT))
+			error = "the connection was closed";
+		else if (*result == CURLE_COULDNT_CONNECT && system_error != 0)
 			error = std::strerror(static_cast<int>(system_error));
 		return {was_sent_ ? Verdict::unanswered : Verdict::unavailable,
 				(was_sent_ ? "no response from the URL: " : "could not connect to the URL: ") + error};
@@ -243,15 +253,23 @@ class EndpointHandler : public Handler
 		return value;
 	}
 
+	/* The request that opens a proxy's tunnel is a CONNECT, and does not count. */
+	static int
+	notice_request(CURL *, curl_infotype type, char *data, size_t size, void *handler) noexcept
+	{
+		if (type == CURLINFO_HEADER_OUT && std::string_view(data, size).starts_with("POST "))
+			static_cast<EndpointHandler *>(handler)->was_sent_ = true;
+		return 0;
+	}
+
 	/*
-	 * Called when the connection is made, through a proxy's tunnel and with TLS. If a reused one breaks, libcurl would
-	 * silently send the request again, although the endpoint may have acted on it.
+	 * If a reused connection breaks, libcurl silently sends the request again, although the endpoint may have acted on
+	 * it. A handler keeps only one connection, so that takes a new socket.
 	 */
 	static int
-	before_request(void *handler, char *, char *, int, int) noexcept
+	refuse_repetition(void *handler, curl_socket_t, curlsocktype) noexcept
 	{
-		return std::exchange(static_cast<EndpointHandler *>(handler)->was_sent_, true) ? CURL_PREREQFUNC_ABORT
-																					   : CURL_PREREQFUNC_OK;
+		return static_cast<EndpointHandler *>(handler)->was_sent_ ? CURL_SOCKOPT_ERROR : CURL_SOCKOPT_OK;
 	}
 
 	template <bool is_body>
@@ -262,6 +280,10 @@ class EndpointHandler : public Handler
 
 		if (is_body)
 			self.body_.append(data, size);
+		else if (std::string_view(data, size).starts_with("HTTP/"))
+			self.response_headers_.clear(); /* those of a proxy, or of an interim response */
+		else
+			self.response_headers_.emplace_back(data, size);
 		self.received_ += size;
 		return self.received_ <= self.most_received_ ? size : 0;
 	}
@@ -379,23 +401,24 @@ class EndpointHandler : public Handler
 	}
 
 	std::string
-	response_header(const char *name) const
+	response_header(std::string_view name) const
 	{
-		curl_header *header = nullptr;
-
-		return curl_easy_header(easy_.get(), name, 0, CURLH_HEADER, -1, &header) == CURLHE_OK ? header->value : "";
+		for (const std::string &header : response_headers_)
+			if (is_named(header, name))
+				return value_of(header);
+		return "";
 	}
 
 	/* A date counts from the response's own, since the endpoint's clock may differ from ours. */
 	std::optional<Milliseconds>
 	retry_after() const
 	{
-		const std::string value = response_header("Retry-After");
+		const std::string value = response_header("Retry-After:");
 		std::int64_t seconds = longest_retry_after.count(); /* which a number that is out of range leaves as it is */
 
 		if (value.find_first_not_of("0123456789") != std::string::npos)
 		{
-			const std::time_t now = curl_getdate(response_header("Date").c_str(), nullptr);
+			const std::time_t now = curl_getdate(response_header("Date:").c_str(), nullptr);
 
 			seconds = curl_getdate(value.c_str(), nullptr) - (now >= 0 ? now : std::time(nullptr));
 		}
@@ -409,6 +432,7 @@ class EndpointHandler : public Handler
 	const std::shared_ptr<const Endpoint> endpoint_;
 	const std::unique_ptr<CURLM, CURLMcode (*)(CURLM *)> multi_{curl_multi_init(), curl_multi_cleanup};
 	const std::unique_ptr<CURL, void (*)(CURL *)> easy_{curl_easy_init(), curl_easy_cleanup};
+	std::vector<std::string> response_headers_;
 	std::string body_;
 	size_t received_ = 0;
 	size_t most_received_ = 0;
@@ -422,10 +446,6 @@ endpoint_handlers(const EndpointOptions &options)
 {
 	if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
 		throw Error("could not initialize libcurl");
-	if (const curl_version_info_data *curl = curl_version_info(CURLVERSION_FIRST);
-		curl->version_num < CURL_VERSION_BITS(7, 84, 0))
-		throw Error(fmt::format("option --url needs libcurl 7.84, but this system has {}", curl->version),
-					"Run a command for each message instead, such as curl.");
 
 	Endpoint endpoint = {options, {}, check_url(options.url)};
 
