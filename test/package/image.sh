@@ -75,6 +75,18 @@ check "a script may use queen after the restore of a dump that lacks it" starts
 check "... and has its job" has_job
 
 anew
+cat >"$scripts/01-preload.sh" <<'END'
+for library in auto_explain pg_stat_statements; do
+	psql -c "ALTER SYSTEM SET shared_preload_libraries = $library"
+	pg_ctl -w restart
+done
+psql -v ON_ERROR_STOP=1 -c 'CREATE EXTENSION pg_stat_statements' -c 'TABLE pg_stat_statements'
+END
+echo "$job SELECT queen.configure('mail', '{\"max_in_flight\": 1}');" >"$scripts/02-app.sql"
+check "a script may preload a library, restart the server and use the library, and queen stays preloaded" starts
+check "... also in the final server" preloads pg_stat_statements,queen
+
+anew
 check "without scripts, the container starts" starts
 check "... with the extension" is 0 postgres 'SELECT count(*) FROM queen.messages'
 check_dev

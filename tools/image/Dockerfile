@@ -14,7 +14,7 @@ RUN set -e; \
 	DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/queen/postgresql-$major-queen_*.deb /tmp/queen/queen-cli_*.deb \
 		bzip2 xz-utils zstd; \
 	if [ "$BASE_USER" = root ] && [ -e $entrypoint ]; then \
-		install /tmp/queen/image-postgres /usr/local/bin/postgres; \
+		for program in postgres pg_ctl; do install /tmp/queen/image-$program /usr/local/bin/$program; done; \
 		install -D -m 644 /tmp/queen/image-entrypoint.sh /usr/local/lib/queen/entrypoint.sh; \
 		sed -i 's|^if ! _is_sourced; then$|. /usr/local/lib/queen/entrypoint.sh\n&|' $entrypoint; \
 		grep -q lib/queen/entrypoint.sh $entrypoint; \

@@ -1,16 +1,7 @@
 # entrypoint.sh: what the image adds to PostgreSQL's docker-entrypoint.sh, which sources it before it begins.
 # shellcheck shell=bash
 
-eval "official_$(declare -f docker_temp_server_start)"
 eval "official_$(declare -f docker_process_init_files)"
-
-# pg_ctl would pass over the postgres in the PATH.
-docker_temp_server_start() {
-	local libraries
-	[ "${1-}" != postgres ] || shift
-	libraries=$(postgres "$@" -C shared_preload_libraries)
-	official_docker_temp_server_start "$@" -c "shared_preload_libraries=$libraries"
-}
 
 # queen_mentions PATTERN FILE: outside comments
 queen_mentions() {
