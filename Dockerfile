@@ -10,7 +10,7 @@ RUN /queen/tools/deb.sh "$PG_MAJOR"
 FROM postgres:${PG_MAJOR}-${SUITE}
 COPY --from=build /queen/build/deb/postgresql-*-queen_*.deb /queen/build/deb/queen-cli_*.deb /tmp/queen/
 RUN apt-get update && \
-	DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/queen/*.deb bzip2 xz-utils zstd && \
+	DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/queen/*.deb && \
 	rm -rf /var/lib/apt/lists/* /tmp/queen
 COPY tools/image/postgres tools/image/pg_ctl /usr/local/bin/
 COPY tools/image/entrypoint.sh /usr/local/lib/queen/

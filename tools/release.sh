@@ -48,8 +48,9 @@ for major in "${majors[@]}"; do
 done
 step "the program" build_program
 step "its packages" pack_program
+step "its source" pack_source
 cp tools/image/Dockerfile "$out"
-for file in entrypoint.sh postgres; do cp "tools/image/$file" "$out/image-$file"; done
+for file in entrypoint.sh postgres pg_ctl; do cp "tools/image/$file" "$out/image-$file"; done
 
 (cd "$out" && sha256sum -- *) >"$work/SHA256SUMS"
 mv "$work/SHA256SUMS" "$out"

@@ -41,7 +41,7 @@ test_release_regress() {
 
 test_release_image() {
 	get_release && debians 18 || return
-	[ ${#chosen[@]} = 0 ] || suite=sid on_fresh_system "postgresql-18 skopeo umoci libcurl4 libarchive13 libexpat1" /srv/test/release_image.sh
+	[ ${#chosen[@]} = 0 ] || suite=sid on_fresh_system "postgresql-18 skopeo umoci libcurl4 libmicrohttpd12" /srv/test/release_image.sh
 }
 
 # release_on_debians PACKAGES SCRIPT MAJOR…: on the Debian of each, with the release's packages and those downloaded
@@ -54,8 +54,17 @@ release_on_debians() {
 	done
 	return "$status"
 }
-test_release_program() { release_on_debians "libpq5 libcurl4 libarchive13 libexpat1" release_program.sh 15 17 18; }
+test_release_program() { release_on_debians "libpq5 libcurl4 libmicrohttpd12 bzip2 xz-utils zstd" release_program.sh 15 17 18; }
 test_release_start() { release_on_debians "sudo curl" release_start.sh 15 17; }
+
+test_release_old_libraries() {
+	local system status=0
+	get_release && tools/need.sh test || return
+	for system in rhel-9 ubuntu-22.04; do test/package/release_old_libraries.sh "$release" "$system" || status=1; done
+	return "$status"
+}
+
+test_release_source() { get_release && test/package/release_source.sh "$release"; }
 
 test_release_dockerfile() {
 	local user

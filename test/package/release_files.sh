@@ -29,6 +29,15 @@ unpack() {
 same() { diff -r "$work"/{tar/"$1",deb/"$2"} && diff -r "$work"/{tar/"$1",rpm/"$3"}; }
 # Red Hat's libraries lack some of Debian's versions of symbols.
 requires_plain_libraries() { rpm -q --requires -p "$1" >"$work/requires" && grep libpq "$work/requires" && ! grep '\.so[.0-9]*([^G)]' "$work/requires"; }
+# has_licenses FOLDER RPM LIBRARY…: the notice and the manual name each, and each license of the RPM's
+has_licenses() {
+	local name licenses
+	mapfile -t licenses < <(rpm -q --queryformat '%{LICENSE}' -p "$2" | sed 's/ AND /\n/g')
+	for name in "${@:3}"; do compgen -G "$work/tar/$1/*${name,,}*.copyright" || return; done
+	for name in "${@:3}" "${licenses[@]}"; do
+		grep -F "$name" "$work/tar/$1/NOTICE" && grep -F "$name" "$top/docs/reference/installation.md" || return
+	done
+}
 
 check "SHA256SUMS has the sum of each file" diff SHA256SUMS <(find . -type f ! -name SHA256SUMS -printf '%f\n' | LC_ALL=C sort | xargs sha256sum)
 check "the four libraries are there" ls pg_queen-*.whl activejob-queen-*.gem pg-queen-*.tgz queen-go-*.tar.gz
@@ -40,12 +49,15 @@ for deb in postgresql-*-queen_*.deb; do
 	check "$major: among them each release's and each update's" has_scripts "$work/tar/share/extension"
 	check "$major: no symbol is beyond glibc 2.28" runs_on_glibc 2.28 "$work"/tar/lib/queen{,_cluster}.so
 	check "$major: zstd is linked in, and hidden" has_own_zstd "$work/tar/lib/queen.so"
+	check "$major: they have the same licenses" same licenses "usr/share/doc/"{"postgresql-$major-queen","queen_$major"}/licenses
+	check "$major: ... of all that is linked in" has_licenses licenses queen_"$major"-*.rpm zstd xxHash
 	check "$major: the .rpm asks for nothing of Debian's" requires_plain_libraries queen_"$major"-*.rpm
 done
 check "the program's archive, .deb and .rpm unpack" unpack queen-cli-*.tar.gz queen-cli_*.deb queen-cli-*.rpm
 check "they have the same program" same bin usr/bin usr/bin
 check "none of its symbols is beyond glibc 2.34" runs_on_glibc 2.34 "$work/tar/bin/queen"
-starts_with_old_curl() { ! nm -D "$1" | grep -E ' U curl_(easy_(next)?header|url_strerror|multi_get_handles|easy_option|ws_)'; }
-check "it starts without the functions that libcurl has gained since 7.66" starts_with_old_curl "$work/tar/bin/queen"
+check "they have the same licenses" same share/doc/queen-cli/licenses usr/share/doc/queen-cli/licenses{,}
+check "... of all that it contains" has_licenses share/doc/queen-cli/licenses queen-cli-*.rpm libcsv simdjson fmt RapidJSON Mustache xxHash
+check "... and the LGPL in full" grep -q 'GNU LESSER GENERAL' "$work/tar/share/doc/queen-cli/licenses/LGPL-2.1"
 check "its .rpm asks for nothing of Debian's" requires_plain_libraries queen-cli-*.rpm
 check "lintian finds no error" lintian --fail-on error --allow-root ./*.deb

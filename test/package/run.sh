@@ -8,12 +8,14 @@
 #   program   the program queen without a server: as a Debian package, and from a git URL
 #   image     the steps of the Dockerfile, without Docker
 #   release   the files of "make release", or of the folder RELEASE, in these parts:
-#     release_files        checksums, contents and symbols
-#     release_regress      each archive passes the regression tests on Debian's and on conda-forge's server
-#     release_image        PostgreSQL 18 runs queen from the extension image
-#     release_program      the program runs on Debian 12, 13 and unstable
-#     release_start        the guide's first three commands, on Debian 12 and 13
-#     release_dockerfile   the steps of the release's Dockerfile
+#     release_files           checksums, contents, symbols and licenses
+#     release_regress         each archive passes the regression tests on Debian's and on conda-forge's server
+#     release_image           PostgreSQL 18 runs queen from the extension image
+#     release_program         the program runs on Debian 12, 13 and unstable
+#     release_old_libraries   it passes its tests with the libraries of RHEL 9 and Ubuntu 22.04, or nearly
+#     release_source          it can be linked with a changed libcsv
+#     release_start           the guide's first three commands, on Debian 12 and 13
+#     release_dockerfile      the steps of the release's Dockerfile
 #   all       all of these
 #
 # SUITE=trixie and the like: another Debian than this machine's, for archive, git and image. The output is that of tools/parts.sh.
@@ -24,7 +26,7 @@ unset PG_MAJOR PG_CONFIG # this machine's
 
 read -r last_release last_commit < <(tail -n 1 sql/released/COMMITS)
 
-release_parts=(release_{files,regress,image,program,start,dockerfile})
+release_parts=(release_{files,regress,image,program,old_libraries,source,start,dockerfile})
 all=(package upgrade archive git program image "${release_parts[@]}")
 case ${1:-} in '') set -- package ;; all) set -- "${all[@]}" ;; release) set -- "${release_parts[@]}" ;; esac
 for name; do [[ " ${all[*]} " == *" $name "* ]] || die "no such part: $name"; done

@@ -11,8 +11,7 @@ RUN set -e; \
 	major=$(basename /usr/lib/postgresql/*/); \
 	entrypoint=/usr/local/bin/docker-entrypoint.sh; \
 	apt-get update; \
-	DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/queen/postgresql-$major-queen_*.deb /tmp/queen/queen-cli_*.deb \
-		bzip2 xz-utils zstd; \
+	DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/queen/postgresql-$major-queen_*.deb /tmp/queen/queen-cli_*.deb; \
 	if [ "$BASE_USER" = root ] && [ -e $entrypoint ]; then \
 		for program in postgres pg_ctl; do install /tmp/queen/image-$program /usr/local/bin/$program; done; \
 		install -D -m 644 /tmp/queen/image-entrypoint.sh /usr/local/lib/queen/entrypoint.sh; \

@@ -11,8 +11,7 @@ build_extension() {
 	CXX=$cxx mk -s -C "$dir" -f "$TOP/Makefile" install DESTDIR="$dir/files" pkglibdir=/lib datadir=/share \
 		CXXFLAGS="${flags[*]} -fno-strict-aliasing -fwrapv -ffile-prefix-map=$TOP/=" CPPFLAGS="-DNDEBUG -idirafter$kit/include" \
 		LDFLAGS="$link_flags -pthread -Wl,-z,now" rpath= libdir="$kit/lib" includedir="$server/include" includedir_{server,internal}="$server/include/server"
-	install -D -m 644 "$TOP/LICENSE" "$dir/files/licenses/queen"
-	cp "$kit"/licenses/lib{zstd1,xxhash0} "$dir/files/licenses"
+	add_licenses "$dir/files/licenses" "$kit"/licenses/lib{zstd1,xxhash0}.copyright
 
 	for library in "$dir"/files/lib/*.so; do
 		portable "$library" libpq.so.5
@@ -55,5 +54,6 @@ pack_extension() {
 
 	# The names and folders of postgresql.org's RPMs, which give a release candidate the bare major version.
 	extension_tree "$1" "$root" "/usr/pgsql-$1/lib" "/usr/pgsql-$1/share" "/usr/share/doc/queen_$1"
-	make_rpm "$root" "queen_$1" "$summary" "postgresql$1-server >= ${oldest%~*}"
+	make_rpm "$root" "queen_$1" "$summary" "Requires: postgresql$1-server >= ${oldest%~*}" \
+		"License: PostgreSQL AND BSD-3-Clause AND BSD-2-Clause AND $gcc_license"
 }

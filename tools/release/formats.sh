@@ -1,17 +1,25 @@
 # formats.sh: makes archives, packages and images of a folder, in $out; to be sourced by tools/release.sh.
 # shellcheck shell=bash disable=SC2154 # the files of this folder share their variables
 
+gcc_license='GPL-3.0-or-later WITH GCC-exception-3.1' # of libstdc++ and libgcc
+
+# add_licenses FOLDER FILE…: debian/copyright, which names all that is linked in, and the libraries' own files
+add_licenses() {
+	install -D -m 644 "$TOP/debian/copyright" "$1/NOTICE"
+	install -m 644 -t "$1" "${@:2}"
+}
+
 # make_tar FOLDER: without an entry for the folder itself, which would change the owner and mode of where it is unpacked
 make_tar() { (cd "$1" && tar -c --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -- *); }
 
 # make_archive FOLDER FILE
 make_archive() { make_tar "$1" | gzip -9n >"$2"; }
 
-# make_deb ROOT NAME DEPENDS INTENDED: it has the name, version and description of the package of "make deb", so either replaces
+# make_deb ROOT NAME DEPENDS INTENDED: it has the name, version, recommendations and description of the package of "make deb", so either replaces
 # the other. INTENDED is what lintian would object to.
 make_deb() {
 	local major=${2//[!0-9]/}
-	install -m 644 "$TOP/debian/copyright" "$1/usr/share/doc/$2/"
+	cat "$1/usr/share/doc/$2"/licenses/{NOTICE,*.copyright} >"$1/usr/share/doc/$2/copyright" # slim images keep only this file
 	gzip -9n <"$TOP/CHANGELOG.md" >"$1/usr/share/doc/$2/changelog.gz"
 	gzip -9n <"$TOP/debian/changelog" >"$1/usr/share/doc/$2/changelog.Debian.gz"
 	say "$2: $4" | install -D -m 644 /dev/stdin "$1/usr/share/lintian/overrides/$2"
@@ -21,20 +29,19 @@ make_deb() {
 		printf '%s\n' "Package: $2" "Source: queen" "Version: $version-$revision" "Architecture: amd64" "Depends: $3" \
 			"Installed-Size: $(du -sk --apparent-size "$1/usr" | cut -f 1)"
 		grep -E '^(Section|Priority|Maintainer):' "$TOP/debian/control.in"
-		sed "s/PGVERSION/$major/g" "$TOP/debian/control.in" | sed -n "/^Package: $2\$/,/^\$/p" | sed -n '/^Description:/,$p'
+		sed "s/PGVERSION/$major/g" "$TOP/debian/control.in" | sed -n "/^Package: $2\$/,/^\$/p" | sed -nE '/^(Recommends|Description):/,$p'
 	} >"$1/DEBIAN/control"
 	dpkg-deb --root-owner-group -Zxz --build "$1" "$out"
 }
 
-# make_rpm ROOT NAME SUMMARY REQUIRES: rpmbuild adds the libraries that the files need
+# make_rpm ROOT NAME SUMMARY FIELD…: rpmbuild adds the libraries that the files need
 make_rpm() {
 	cat >"$work/package.spec" <<-END
 		Name: $2
 		Version: $version
 		Release: $revision
 		Summary: $3
-		License: PostgreSQL
-		Requires: $4
+		$(printf '%s\n' "${@:4}")
 		%description
 		$3
 		%install

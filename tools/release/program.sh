@@ -12,7 +12,7 @@ make_program() {
 	CXX=$cxx mk -s -C "$TOP/cli" BUILD="$work/cli" CXXFLAGS="${flags[*]} --sysroot=$sysroot -ffile-prefix-map=$TOP/=" \
 		CPPFLAGS= LDFLAGS="$link_flags -Wl,--sysroot=$sysroot -s" \
 		library_flags="-isystem$kit/include -DFMT_HEADER_ONLY -DSIMDJSON_THREADS_ENABLED=1" \
-		libraries="$kit/lib/simdjson.o -lbz2 -lcsv -luchardet -lzstd ${libraries[*]%.so.*}" "$@"
+		libraries="$kit/lib/simdjson.o -lcsv ${libraries[*]%.so.*}" "$@"
 }
 
 build_program() {
@@ -25,8 +25,8 @@ build_program() {
 program_tree() {
 	rm -rf "$1"
 	make_program install DESTDIR="$1" PREFIX="$2" "${@:3}"
-	install -D -m 644 -t "$1$2/share/doc/queen-cli/licenses" "$kit"/licenses/*
-	install -m 644 "$TOP/LICENSE" "$1$2/share/doc/queen-cli/licenses/queen"
+	add_licenses "$1$2/share/doc/queen-cli/licenses" "$kit"/licenses/*
+	rm "$1$2/share/doc/queen-cli/licenses/libzstd1.copyright" # only the extension has it
 }
 
 pack_program() {
@@ -37,9 +37,20 @@ pack_program() {
 	# Debian 13 has renamed some of these packages, which still provide the old names.
 	program_tree "$root" /usr ZSH_DIR=share/zsh/vendor-completions
 	gzip -9n "$root/usr/share/man/man1/queen.1"
-	make_deb "$root" queen-cli "libc6 (>= $program_glibc), libpq5 (>= 12), libcurl4 (>= 7.66), libssl3, libarchive13, libexpat1, liblzma5, zlib1g" \
-		embedded-library
+	make_deb "$root" queen-cli \
+		"libc6 (>= $program_glibc), libpq5 (>= 12), libcurl4 (>= 7.76), libssl3, libmicrohttpd12 (>= 0.9.72), bzip2, xz-utils, zstd" embedded-library
 
 	program_tree "$root" /usr
-	make_rpm "$root" queen-cli "command line, web pages and worker for queues in PostgreSQL" "libcurl >= 7.66"
+	make_rpm "$root" queen-cli "command line, web pages and worker for queues in PostgreSQL" \
+		"Requires: libcurl >= 7.76, bzip2, gzip, xz, zstd" "Recommends: python3-openpyxl" \
+		"License: PostgreSQL AND LGPL-2.1-or-later AND Apache-2.0 AND MIT AND BSL-1.0 AND BSD-3-Clause AND BSD-2-Clause AND $gcc_license"
+}
+
+# RHEL has no libcsv, so it is linked in. Its license then asks for its source, and for the means to link a changed one.
+pack_source() {
+	local root=$work/root/queen-source-$version
+	rm -rf "$work/root"
+	copy_checkout "$root/queen"
+	cp -R "$kit/sources/." "$root"
+	make_archive "$work/root" "$out/queen-source-$version.tar.gz"
 }

@@ -5,8 +5,8 @@
 # shellcheck shell=bash disable=SC2034,SC2154,SC2164 # the files of this folder share their variables, and "set -e"
 
 glibc=2.28
-# These have the same file name and interface on every Linux, and their security fixes should come from there.
-system_libraries=(libpq.so.5 libcurl.so.4 libcrypto.so.3 libarchive.so.13 libexpat.so.1 liblzma.so.5 libz.so.1)
+# These have the same file name and interface on RHEL 9, Ubuntu 22.04 and Debian, and their security fixes should come from there.
+system_libraries=(libpq.so.5 libcurl.so.4 libcrypto.so.3 libmicrohttpd.so.12)
 
 # stub LIBRARY: exports the same names without versions. Debian's libcurl has versions that Red Hat's lacks.
 stub() {
@@ -27,23 +27,24 @@ debian_sources() {
 
 make_libraries() (
 	rm -rf "$kit.new"
-	mkdir -p "$kit.new"/{debian,include,lib,licenses}
+	mkdir -p "$kit.new"/{debian,include,lib,licenses,sources}
 	cd "$kit.new"
-	linked=(libbz2-1.0 libcsv3 libuchardet0 libzstd1 libxxhash0 libfmt-dev libkainjow-mustache-dev)
-	unpack_from bookworm "$PWD/debian" '^$' "${linked[@]}" lib{archive,bz2,csv,curl4-openssl,expat1,lzma,pq,ssl,uchardet,xxhash}-dev \
-		zlib1g{,-dev} lib{archive13,curl4,expat1,lzma5,pq5,ssl3} base-files
+	linked=(libcsv3 libzstd1 libxxhash0 libfmt-dev libkainjow-mustache-dev rapidjson-dev) # debian/copyright and the manual name them
+	unpack_from bookworm "$PWD/debian" '^$' "${linked[@]}" lib{csv,curl4-openssl,microhttpd,pq,ssl,xxhash}-dev \
+		lib{curl4,microhttpd12,pq5,ssl3} base-files
 	cp -R debian/usr/include/{.,x86_64-linux-gnu/.,postgresql/.} "$conda"/include/zstd*.h include
-	cp debian/usr/lib/*/lib{bz2,csv,uchardet}.a "$conda/lib/libzstd.a" lib
+	cp debian/usr/lib/*/libcsv.a "$conda/lib/libzstd.a" lib
 	for library in "${system_libraries[@]}"; do stub "$library"; done
 
-	# Debian has these two only as shared libraries, whose names change with each of its releases.
-	(cd debian && debian_sources simdjson cpp-httplib)
-	cp -R debian/simdjson/include/. debian/cpp-httplib/httplib.h include
+	(cd debian && debian_sources simdjson libcsv)
+	mv debian/libcsv sources
+	# Debian has simdjson only as a shared library, whose name changes with each of its releases.
+	cp -R debian/simdjson/include/. include
 	"$cxx" -std=gnu++20 "${flags[@]}" -DNDEBUG -Iinclude -Idebian/simdjson/src -c debian/simdjson/src/simdjson.cpp -o lib/simdjson.o
 
-	for package in "${linked[@]}"; do cp "debian/usr/share/doc/$package/copyright" "licenses/$package"; done
-	for package in simdjson cpp-httplib; do cp "debian/$package/debian/copyright" "licenses/$package"; done
-	cp debian/usr/share/common-licenses/{Apache-2.0,LGPL-2.1,MPL-1.1} licenses # those files refer to them
+	for package in "${linked[@]}"; do cp "debian/usr/share/doc/$package/copyright" "licenses/$package.copyright"; done
+	cp debian/simdjson/debian/copyright licenses/simdjson.copyright
+	cp debian/usr/share/common-licenses/{Apache-2.0,LGPL-2.1} licenses # those files refer to them
 
 	# conda's compiler would make its output look for libraries in its own folder.
 	sed 's/%{!static:-rpath [^}]*}//' "$("$cxx" -print-file-name=specs)" >specs
