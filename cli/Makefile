@@ -14,7 +14,7 @@ PKG_CONFIG ?= pkg-config
 CLI_CXXFLAGS ?= -O2
 CXXFLAGS ?= $(CLI_CXXFLAGS)
 
-packages = libpq 'libcurl >= 7.76' libcrypto libarchive zlib liblzma libzstd expat libmicrohttpd 'simdjson >= 3' 'cpp-httplib >= 0.11' 'fmt >= 9'
+packages = libpq 'libcurl >= 7.76' libcrypto libarchive zlib liblzma libzstd expat 'libmicrohttpd >= 0.9.72' 'smartcols >= 2.36' 'simdjson >= 3' 'fmt >= 9'
 version := $(shell sed -n "s/^default_version = '\(.*\)'$$/\1/p" ../queen.control)
 
 library_flags := $(patsubst -I%,-isystem%,$(shell $(PKG_CONFIG) --silence-errors --cflags $(packages)))

@@ -37,7 +37,7 @@ usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
-cli=(make compiler pkg-config libpq-pc curl ssl archive zlib bz2 lzma zstd expat1 uchardet simdjson microhttpd cpp-httplib fmt csv kainjow-mustache xxhash rapidjson bzip2 xz-utils zstd-program openpyxl)
+cli=(make compiler pkg-config libpq-pc curl ssl archive zlib bz2 lzma zstd expat1 uchardet simdjson microhttpd smartcols fmt csv kainjow-mustache xxhash rapidjson bzip2 xz-utils zstd-program openpyxl)
 test=("${cli[@]}" gtest tap locales psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron pgaudit)
 sanitizers=(gtest clang)
 lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy psycopg3 promtool)
@@ -65,7 +65,7 @@ for set in "$@"; do
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 libpq tap valgrind) ;; # libpq brings the headers of OpenSSL
 		versions) parts+=(debootstrap) ;;
 		cross) parts+=("${build[@]}" g++-aarch64-linux-gnu qemu-user lld) ;;
-		release) parts+=("${build[@]}" binutils dpkg-dev rpm ruby npm pkg-config curl archive expat1 microhttpd) ;; # the program runs, to write its manual page
+		release) parts+=("${build[@]}" binutils dpkg-dev rpm ruby npm pkg-config curl archive expat1 microhttpd smartcols) ;; # the program runs, to write its manual page
 		lintian | network | promtool) parts+=("$set") ;;
 		*) die "no such set: $set; $usage" ;;
 	esac
@@ -144,7 +144,7 @@ works() {
 		expat1) provides expat expat.h ;;
 		uchardet) includes uchardet/uchardet.h && links -luchardet ;;
 		simdjson) provides 'simdjson >= 3' simdjson.h ;;
-		cpp-httplib) provides 'cpp-httplib >= 0.11' httplib.h && includes brotli/decode.h && includes zlib.h ;;
+		smartcols) provides smartcols libsmartcols/libsmartcols.h ;;
 		microhttpd) provides libmicrohttpd microhttpd.h ;;
 		fmt) provides 'fmt >= 9' fmt/format.h ;;
 		rapidjson) includes rapidjson/reader.h ;;
@@ -262,14 +262,13 @@ for part in "${missing[@]}"; do
 			package=$(fitting "postgresql-server-dev-$PG_MAJOR") || package=postgresql-server-dev-$PG_MAJOR keeps_server=''
 			packages+=("$package")
 			;;
-		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | bz2 | lzma | expat1 | uchardet | simdjson | microhttpd | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
+		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | bz2 | lzma | expat1 | uchardet | simdjson | microhttpd | smartcols | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
 		zlib) packages+=(zlib1g-dev) ;;
 		rapidjson) packages+=(rapidjson-dev) ;;
 		zstd-program) packages+=(zstd) ;;
 		openpyxl) packages+=(python3-openpyxl) ;;
 		node) packages+=(nodejs) ;;
 		libpq | libpq-pc) packages+=(libpq-dev) ;;
-		cpp-httplib) packages+=(libcpp-httplib-dev libbrotli-dev zlib1g-dev) ;;
 		curl) installed libcurl4-gnutls-dev || installed libcurl4-nss-dev || packages+=(libcurl4-openssl-dev) ;; # they exclude each other
 		plproxy | pgq3 | repack | cron | pgaudit | plperl)
 			name=$server-$part

@@ -38,7 +38,7 @@ pack_program() {
 	program_tree "$root" /usr ZSH_DIR=share/zsh/vendor-completions
 	gzip -9n "$root/usr/share/man/man1/queen.1"
 	make_deb "$root" queen-cli \
-		"libc6 (>= $program_glibc), libpq5 (>= 12), libcurl4 (>= 7.76), libssl3, libmicrohttpd12 (>= 0.9.72), bzip2, xz-utils, zstd" embedded-library
+		"libc6 (>= $program_glibc), libpq5 (>= 12), libcurl4 (>= 7.76), libssl3, libmicrohttpd12 (>= 0.9.72), libsmartcols1 (>= 2.36), bzip2, xz-utils, zstd" embedded-library
 
 	program_tree "$root" /usr
 	make_rpm "$root" queen-cli "command line, web pages and worker for queues in PostgreSQL" \

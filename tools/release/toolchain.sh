@@ -6,7 +6,7 @@
 
 glibc=2.28
 # These have the same file name and interface on RHEL 9, Ubuntu 22.04 and Debian, and their security fixes should come from there.
-system_libraries=(libpq.so.5 libcurl.so.4 libcrypto.so.3 libmicrohttpd.so.12)
+system_libraries=(libpq.so.5 libcurl.so.4 libcrypto.so.3 libmicrohttpd.so.12 libsmartcols.so.1)
 
 # stub LIBRARY: exports the same names without versions. Debian's libcurl has versions that Red Hat's lacks.
 stub() {
@@ -30,8 +30,8 @@ make_libraries() (
 	mkdir -p "$kit.new"/{debian,include,lib,licenses,sources}
 	cd "$kit.new"
 	linked=(libcsv3 libzstd1 libxxhash0 libfmt-dev libkainjow-mustache-dev rapidjson-dev) # debian/copyright and the manual name them
-	unpack_from bookworm "$PWD/debian" '^$' "${linked[@]}" lib{csv,curl4-openssl,microhttpd,pq,ssl,xxhash}-dev \
-		lib{curl4,microhttpd12,pq5,ssl3} base-files
+	unpack_from bookworm "$PWD/debian" '^$' "${linked[@]}" lib{csv,curl4-openssl,microhttpd,pq,smartcols,ssl,xxhash}-dev \
+		lib{curl4,microhttpd12,pq5,smartcols1,ssl3} base-files
 	cp -R debian/usr/include/{.,x86_64-linux-gnu/.,postgresql/.} "$conda"/include/zstd*.h include
 	cp debian/usr/lib/*/libcsv.a "$conda/lib/libzstd.a" lib
 	for library in "${system_libraries[@]}"; do stub "$library"; done
