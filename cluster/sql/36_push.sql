@@ -48,7 +48,10 @@ BEGIN
 				PERFORM queen_proxy.await_move(began);
 			WHEN sqlclient_unable_to_establish_sqlconnection OR object_not_in_prerequisite_state THEN
 				-- that node has done nothing, and another one may be the right one
-				IF was_refused OR queen_proxy.is_refusal(SQLERRM) THEN
+				IF was_refused AND SQLSTATE = '08001' AND places <> '{}' THEN
+					-- 08001 promises that nothing was sent
+					RAISE connection_failure USING MESSAGE = SQLERRM, DETAIL = 'Other nodes have committed their messages.';
+				ELSIF was_refused OR queen_proxy.is_refusal(SQLERRM) THEN
 					RAISE;
 				END IF;
 				was_refused := true;

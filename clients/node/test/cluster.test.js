@@ -76,7 +76,7 @@ const test = (title, body) => runner.test(title, { skip }, async (t) => {
 
 function createCluster(t, own = {}, config = asShop()) {
   const cluster = new Cluster(config);
-  Object.assign(cluster.map.timing, timing, { move: HOUR }, own);
+  Object.assign(cluster.map.timing, timing, own);
   t.after(() => cluster.close());
   return cluster;
 }
@@ -191,13 +191,17 @@ test("buckets are the server's, in any encoding", async (t) => {
     await column(at(ports[0], 'latin'), 'SELECT queen_cluster.add_node($1, $2)', node, dsn(ports[node], 'latin'));
   }
   await column(at(ports[0], 'latin'), 'CALL queen_cluster.rebalance(step => 512)');
-  const cluster = createCluster(t, { move: 0 }, at(ports[0], 'latin'));
-  await cluster.declareQueue('log', 'log');
-  await cluster.pushMany('log', range(30), (n) => ({ partition: `€é${n}` }));
+  const cluster = createCluster(t, {}, at(ports[0], 'latin'));
+  for (const queue of range(12).map((n) => `€é${n}`)) {
+    await cluster.declareQueue(queue, 'work');
+    await cluster.enqueue(queue, 1, { key: 'k' });
+    const [home] = await column(at(ports[0], 'latin'), 'SELECT queen_cluster.node_of($1)', queue);
+    assert.deepEqual(await column(at(ports[home], 'latin'), 'SELECT message FROM queen.list_jobs($1)', queue), [1]);
+  }
 });
 
 test('messages go to their nodes, also without the proxy, and other calls through it', async (t) => {
-  const cluster = createCluster(t, { move: 0 });
+  const cluster = createCluster(t);
   const [[log, bound], plain, partitions] = [await names(), unique(), await names()];
   const id = await cluster.enqueue(bound, 0, { dedupKey: 'a' });
   assert.deepEqual(await jobsOn(0, bound), []);
@@ -207,7 +211,8 @@ test('messages go to their nodes, also without the proxy, and other calls throug
   await assert.rejects(cluster.pushMany(log, [0, 1], (n) => ({ partition: partitions[n], dedupKey: 'a\0'[n] })), /NUL/);
   await whileStopped('proxy', async () => {
     await until(() => cluster.map.trouble);
-    ids.push(...await push([3, 4, 5, 6]), await cluster.push(log, 7), await cluster.push(log, 8, { partition: 17 }));
+    ids.push(...await push([3, 6]), ...await push([7]), await cluster.push(log, 8));
+    ids.push(await cluster.push(log, 9, { partition: 17 }));
     for (const options of [{ key: 'k' }, { delay: '1 h' }, { headers: { queen_key: 'k' } }]) {
       await cluster.enqueue(bound, 1, options);
       await cluster.enqueueMany(bound, [1, 1], (_, i) => (i ? options : {}));
@@ -389,16 +394,13 @@ test('a stopped node fails only its own calls, and gets the declarations when it
   const [queue, log, partitions, seen] = [unique(), unique(), await names(), []];
   const see = ({ message }) => seen.push(message);
   await cluster.enqueue(queue, 0);
-  const unaware = createCluster(t, { mapInterval: HOUR });
-  await unaware.map.load();
   await whileStopped('nodes[1]', async () => {
-    await assert.rejects(unaware.pushMany(unique(), partitions, (partition) => ({ partition })), { code: '08006' });
     await clusterWorker(t).work(queue, see).consume(log, see).start();
     for (const n of [1, 2, 3]) await cluster.enqueue(queue, n);
     await assert.rejects(cluster.push(log, 0, { partition: partitions[1] }), { code: '08001', message: /node 1/ });
     await until(() => seen.includes(3));
   });
-  await until(() => cluster.map.refresh().then(() => isUp(cluster, 1)));
+  await until(() => cluster.map.members[1].probe().then(() => isUp(cluster, 1)));
   // A read replaces the proxy's broken connection to the node.
   await cluster.getJob(queue, '00000000-0000-7000-8000-000000000000');
   await cluster.push(log, 4, { partition: partitions[1] });

@@ -1,7 +1,7 @@
 import type { PoolConfig } from 'pg';
 import { ignore, messageOf, QueenError } from '../errors';
 import { ClusterCalls } from '../sql/cluster';
-import type { Timing } from '../worker/time';
+import { within, type Timing } from '../worker/time';
 import { Link } from './link';
 import { Member } from './member';
 
@@ -35,13 +35,7 @@ export class BucketMap {
 
   /** Reads it again, but does not wait for a proxy that hangs. */
   refresh(): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, this.timing.slow);
-      void this.read().catch(ignore).then(() => {
-        clearTimeout(timer);
-        resolve();
-      });
-    });
+    return within(this.timing.slow, this.read().catch(ignore));
   }
 
   close(): void {

@@ -20,14 +20,12 @@ export class Member {
   readonly queues = new Set<string>();
   readonly name: string;
   private connection?: string;
-  private hosts: ServerConfig[] = [];
+  private hasAddress = false;
   private link?: Link;
   private renewAt = 0;
   /** Why this client cannot use it, whatever the proxy says. */
   private trouble?: string;
-  private probing?: { done: Promise<void>; links: Link[] };
-  /** The probe is to find out which of several hosts the node is. */
-  private isChoosing = false;
+  private probing?: { done: Promise<void>; link: Link };
 
   constructor(
     readonly number: number,
@@ -54,16 +52,15 @@ export class Member {
     this.endProbe();
     if (connection !== this.connection) {
       this.connection = connection;
-      const isUsable = options.service === undefined || (options.host ?? options.hostaddr) !== undefined;
-      this.hosts = isUsable ? configsOf(this.proxy, options) : [];
-      this.settle(this.hosts[0] ?? {},
-        isUsable ? undefined : `${this.name} is known only as a service; pass host, port and dbname to add_node`);
+      this.hasAddress = options.service === undefined || (options.host ?? options.hostaddr) !== undefined;
+      // Of several hosts, the proxy names first the one that is this node now.
+      this.settle(configsOf(this.proxy, options)[0] ?? {}, this.hasAddress ? undefined
+        : `${this.name} is known only as a service; pass host, port and dbname to add_node`);
     } else {
       this.renew();
       this.settle(this.config, this.trouble);
     }
-    this.isChoosing = this.hosts.length > 1;
-    if (this.isChoosing || !this.isUp) void this.probe();
+    if (!this.isUp) void this.probe();
   }
 
   readonly execute: Execute = (statement) => this.call((link) => link.execute(statement));
@@ -89,12 +86,12 @@ export class Member {
     }
   }
 
-  /** Asks all of its hosts on new connections, and goes on with the one that is this node now. Never rejects. */
+  /** Finds out on a new connection whether it answers. Never rejects. */
   async probe(): Promise<void> {
-    if (this.epoch === null || this.hosts.length === 0) return;
+    if (this.epoch === null || !this.hasAddress) return;
     if (!this.probing) {
-      const links = this.hosts.map((host) => new Link(this.name, host));
-      this.probing = { links, done: this.ask(links) };
+      const link = new Link(this.name, this.config);
+      this.probing = { link, done: this.ask(link) };
     }
     await this.probing.done;
   }
@@ -105,28 +102,23 @@ export class Member {
     this.link?.close();
   }
 
-  private async ask(links: Link[]): Promise<void> {
+  private async ask(link: Link): Promise<void> {
     let ticks = 0;
     const timer = setInterval(() => {
-      if (++ticks === TICKS) for (const link of links) link.close('it does not answer');
+      if (++ticks === TICKS) link.close('it does not answer');
     }, this.timing.nodeTimeout / TICKS);
-    let { config } = this;
     let trouble;
     try {
-      config = await Promise.any(this.hosts.map(async (host, i) => {
-        await new ClusterCalls((links[i] as Link).execute).checkNode(this.number, this.epoch);
-        return host;
-      }));
-    } catch (errors) {
-      const error: unknown = (errors as AggregateError).errors[this.hosts.indexOf(config)];
+      await new ClusterCalls(link.execute).checkNode(this.number, this.epoch);
+    } catch (error) {
       // A refusal is an answer.
       if (error instanceof Unsent && error.code === '08001') trouble = messageOf(error);
       else if (codeOf(error) === '08006') trouble = `${this.name}: it does not answer`;
     }
     clearInterval(timer);
-    if (this.probing?.links !== links) return;
+    if (this.probing?.link !== link) return;
     this.endProbe();
-    if (config !== this.config || trouble !== this.trouble) this.settle(config, trouble);
+    if (trouble !== this.trouble) this.settle(this.config, trouble);
   }
 
   /** Its address may have moved to another server, while the open connections still lead to the old one. */
@@ -136,9 +128,8 @@ export class Member {
   }
 
   private endProbe(): void {
-    for (const link of this.probing?.links ?? []) link.close();
+    this.probing?.link.close();
     this.probing = undefined;
-    this.isChoosing = false;
   }
 
   private settle(config: ServerConfig, trouble: string | undefined): void {
@@ -152,8 +143,6 @@ export class Member {
   }
 
   private async call<T>(work: (link: Link) => Promise<T>): Promise<T> {
-    // A call to the wrong host would be cut off, and its caller could not know whether it has committed.
-    while (this.isUp && this.isChoosing) await this.probe();
     if (!this.isUp) throw new Unsent(this.absence, '08001');
     return this.watch(work(this.link ??= new Link(this.name, this.config)));
   }

@@ -9,9 +9,9 @@ import type { Database } from '../sql/drivers';
 import { ProducerCalls, type Sending } from '../sql/producer';
 import { onClient } from '../sql/transactions';
 import type { ClusterNode } from '../types';
+import { locate } from './buckets';
 import type { BucketMap } from './map';
 import type { Member } from './member';
-import { locate } from './router';
 
 /** The transactions that handlers have begun on nodes. */
 export const nodeTransactions = new WeakMap<object, NodeProducer>();
@@ -38,7 +38,7 @@ class NodeProducer extends ProducerCalls {
   protected override async send(sending: Sending): Promise<string[]> {
     const { map, member } = this;
     const { queue, kind, partitions, statement } = sending;
-    const buckets = await locate(sending, map, () => this.inTransaction);
+    const buckets = await locate(sending, map.encoding, this.inTransaction);
     if (!member.queues.has(queue)) await this.declare(sending);
     const findForeign = () => partitions[buckets.findIndex((bucket) => map.owners[bucket] !== member)];
     if (findForeign() !== undefined) await map.refresh();

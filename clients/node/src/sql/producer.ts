@@ -130,8 +130,7 @@ export interface Sending {
   kind: QueueKind;
   /** That of each message, or one for all, or none if any node will do. */
   partitions: string[];
-  /** `only` selects messages, if each has its own partition. */
-  statement: (schema: Sql, queue: Sql | string, only?: number[]) => Sql;
+  statement: (schema: Sql, queue: Sql | string) => Sql;
 }
 
 /** One node keeps a queue's keys and timers: that of its default partition. */
@@ -217,22 +216,18 @@ export class ProducerCalls extends Calls {
 
   async pushMany(queue: string, messages: Encoded[], options: PushManyOptions[]): Promise<string[]> {
     const partitions = options.map((own) => own.partition);
-    const headers = options.map((own) => headersJson(withTrace(own.headers)));
-    const keys = options.map((own) => own.dedupKey);
     const [window, ...others] = new Set(options.map((own) => interval(own.dedupWindow)));
     if (others.length) throw new TypeError('all messages of a call must have the same dedupWindow');
+    const rest = named({
+      ...contents(messages),
+      partitions: ifAny(partitions, array),
+      headers: ifAny(options.map((own) => headersJson(withTrace(own.headers))), jsonTexts),
+      dedup_keys: ifAny(options.map((own) => own.dedupKey), array),
+      dedup_window: cast(window, 'interval'),
+    });
     return this.send({
       queue, kind: 'log', partitions: partitions.map((partition) => partition ?? DEFAULT_PARTITION),
-      statement(schema, name, only) {
-        const pick = <T>(all: T[]) => only?.map((i) => all[i] as T) ?? all;
-        return joined(sql`${schema}.push_many(${name}${named({
-          ...contents(pick(messages)),
-          partitions: ifAny(pick(partitions), array),
-          headers: ifAny(pick(headers), jsonTexts),
-          dedup_keys: ifAny(pick(keys), array),
-          dedup_window: cast(window, 'interval'),
-        })})`);
-      },
+      statement: (schema, name) => joined(sql`${schema}.push_many(${name}${rest})`),
     });
   }
 

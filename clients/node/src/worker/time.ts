@@ -29,8 +29,6 @@ export const DEFAULT_TIMING = {
   slow: SECOND,
   /** How long a probe may be without an answer. */
   nodeTimeout: 3 * SECOND,
-  /** How long a call follows a bucket that moves. */
-  move: 30 * SECOND,
 };
 
 export type Timing = typeof DEFAULT_TIMING;

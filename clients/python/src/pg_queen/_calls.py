@@ -46,8 +46,7 @@ OnFailure: TypeAlias = Literal["wait", "run"]
 Cancellation: TypeAlias = Literal["cancelled", "cancelling", "finished", "absent"]
 
 # Where a statement runs in a cluster. One that adds messages has the kind of its queue, and the partitions that choose
-# the node: none if any node will do, one for the whole statement, or one for each element of its arrays.
-# A flow has its queues there.
+# the node: none if any node will do. A flow has its queues there.
 Route: TypeAlias = tuple[Literal["work", "log", "proxy", "outbox", "lease", "flow"], Sequence[str]]
 
 
@@ -427,7 +426,7 @@ def push_many(
             interval(dedup_window),
         ],
         _ids,
-        route=("log", [name or partition for name in partitions or [None]]),
+        route=("log", list({name or partition for name in partitions or [None]})),
         ids=len(elements),
     )
 

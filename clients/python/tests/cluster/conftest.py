@@ -54,7 +54,7 @@ def rig():
         patch.setenv("PGCONNECT_TIMEOUT", str(servers.PATIENCE))
         patch.setattr("pg_queen._cluster.bucket_map._READ_INTERVAL", 0.3)
         patch.setattr("pg_queen._cluster.bucket_map._WATCH_INTERVAL", 0.1)
-        for module in ("", ".routing", ".transactions"):
+        for module in ("", ".transactions"):
             patch.setattr(f"pg_queen._cluster{module}.MAP_PATIENCE", servers.PATIENCE)
         yield Rig(site)
 

@@ -22,14 +22,28 @@ def succeeds(call, *args, **kwargs):
         return call(*args, **kwargs)
 
 
-@pytest.mark.parametrize("encoding, word", [("UTF8", "größe🐝"), ("LATIN1", "größe"), ("WIN1251", "пчела")])
-def test_buckets_are_those_of_the_server(db, name, encoding, word):
-    db.execute(f"CREATE DATABASE {name} TEMPLATE template0 ENCODING {encoding}")
-    with psycopg.connect(dbname=name) as conn:
-        conn.execute("CREATE EXTENSION queen")
-        for partition in ("Default", "a", "x" * 255, word * 9):
-            expected = conn.execute("SELECT queen.bucket(%s, %s)", [word, partition]).fetchone()
-            assert (bucket(word, partition, encoding),) == expected
+def test_buckets_are_those_of_the_server(db):
+    for partition in ("Default", "a", "x" * 255, "größe🐝" * 9):
+        expected = db.execute("SELECT queen.bucket('größe', %s)", [partition]).fetchone()
+        assert (bucket("größe", partition, "UTF8"),) == expected
+
+
+def test_the_proxy_places_names_that_the_server_converts(rig):
+    for node in rig.nodes:
+        node.session().rows("CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0")
+        node.session(database="latin").rows("CREATE EXTENSION queen_cluster CASCADE")
+    dsns, proxy = [node.dsn.replace("=app", "=latin") for node in rig.nodes], rig.nodes[0].proxy(database="latin")
+    for number, dsn in enumerate(dsns):
+        proxy.rows("SELECT add_node(%s, %s)", number, dsn)
+    proxy.rows("CALL rebalance(512)")
+    with Cluster(dsns[0]) as cluster:
+        for queue in (f"größe{n}" for n in range(12)):
+            pg_queen.declare_queue(cluster, queue)
+            pg_queen.enqueue(cluster, queue, 1, key="k")
+            home = rig.nodes[proxy.value("SELECT node_of(%s)", queue)].session(database="latin")
+            assert home.column("SELECT message FROM queen.list_jobs(%s)", queue) == [1]
+    for node in rig.nodes:
+        node.session().rows("DROP DATABASE latin WITH (FORCE)")
 
 
 def test_a_batch_is_split_and_keeps_its_order(rig, cluster, name):
@@ -69,11 +83,11 @@ def test_only_plain_jobs_are_spread(rig, cluster, name):
 
 
 def test_a_refused_call_follows_the_move(rig, stale_map, cluster, name):
-    queue, moved, stays = rig.name_on(1, name + "w"), rig.name_on(1), rig.name_on(0)
+    queue, moved = rig.name_on(1, name + "w"), rig.name_on(1)
     pg_queen.declare_queue(cluster, queue)
     pg_queen.declare_queue(cluster, name, "log")
     rig.move(moved, 1, 0)
-    pg_queen.push_many(cluster, name, [NewMessage(1, stays), NewMessage(2, moved)])
+    pg_queen.push_many(cluster, name, [1, 2], partition=moved)
     assert sorted(rig.proxy.session().drain(name)) == [1, 2]
     rig.move(moved, 0, 1)
     rig.move(queue, 1, 0)
@@ -159,13 +173,27 @@ def test_a_stopped_node_fails_only_its_own_calls(rig, stale_map, cluster, name):
         for n in range(40):
             pg_queen.enqueue(cluster, name, n)
         with pytest.raises(CannotConnect, match="node 1"):
-            pg_queen.push_many(cluster, log, [NewMessage(2, key) for key in keys])
+            pg_queen.push(cluster, log, 2, partition=keys[1])
     finally:
         rig.nodes[1].start()
         rig.await_nodes()
     until(lambda: succeeds(pg_queen.push, cluster, log, 3, partition=keys[1]))
     assert rig.proxy.session().drain(log) == [1, 3]
     assert rig.jobs(name) == [list(range(40)), []]
+
+
+def test_a_batch_that_has_reached_some_nodes_does_not_pass_for_unsent(rig, stale_map, cluster, name):
+    keys, admin = [rig.name_on(0), rig.name_on(1)], rig.nodes[1].session(database="postgres")
+    pg_queen.declare_queue(cluster, name, "log")
+    admin.rows("ALTER DATABASE app ALLOW_CONNECTIONS false")
+    try:
+        rig.sql("ALTER SERVER queen_cluster VERSION 'reconnect'")  # its sessions keep their maps
+        with pytest.raises(OutcomeUnknown, match="Other nodes have committed"):
+            pg_queen.push_many(cluster, name, [NewMessage(node, key) for node, key in enumerate(keys)])
+    finally:
+        admin.rows("ALTER DATABASE app ALLOW_CONNECTIONS true")
+        rig.await_nodes()
+    assert rig.proxy.session().drain(name) == [0]
 
 
 def test_a_call_to_a_hung_node_ends_when_the_proxy_notices(rig, cluster, name):

@@ -21,9 +21,9 @@ from .._drivers import Router
 from .._encoding import Duration, seconds
 from .._threads import run_now
 from ..errors import CannotConnect, Error
-from .bucket_map import TIMEOUT, BucketMap
+from .bucket_map import MAP_PATIENCE, TIMEOUT, BucketMap
 from .links import Node
-from .routing import MAP_PATIENCE, send
+from .routing import send
 from .transactions import AsyncNodeConnection, NodeConnection
 
 T = TypeVar("T")

@@ -7,7 +7,6 @@ import copy
 import json
 import logging
 import threading
-from collections.abc import Callable
 from concurrent import futures
 from typing import Any, NamedTuple
 
@@ -19,6 +18,8 @@ from .links import Node, Proxy
 
 BUCKETS = 1024
 TIMEOUT = 30.0
+# How long a call waits for a new map, before it goes on with the old one.
+MAP_PATIENCE = 3.0
 
 _READ_INTERVAL = 2.0
 _WATCH_INTERVAL = 0.5
@@ -35,16 +36,13 @@ class Owner(NamedTuple):
 class BucketMap:
     """Its collections are replaced and never changed, so that any thread can read them."""
 
-    def __init__(
-        self, conninfo: Conninfo, size: int, timeout: float, on_read: Callable[[], None] = lambda: None
-    ) -> None:
+    def __init__(self, conninfo: Conninfo, size: int, timeout: float) -> None:
         self.proxy = Proxy(conninfo, size, timeout)
         self.nodes: dict[int, Node] = {}
         self.owners: list[Owner] = []
-        self.owner_of: dict[int, Owner] = {}
+        self.owner_of: dict[int | None, Owner] = {}
         self.closing = threading.Event()
         self._limits = size, timeout
-        self._on_read = on_read
         self._error: Exception | None = None
         self._lock = threading.Lock()
         self._is_wanted = threading.Event()
@@ -97,7 +95,6 @@ class BucketMap:
                     log.warning("could not read the map of the cluster: %s; going on with the last one", error)
                 self._error = error
             reading.set_result(None)
-            self._on_read()
         self._next_reading.set_result(None)
 
     def _adopt(self, rows: Rows) -> None:

@@ -9,9 +9,9 @@ import psycopg
 from .._calls import Call, declare_queue, first_value
 from .._drivers import Router, execute, execute_async
 from ..errors import WrongNode
-from .bucket_map import BucketMap
+from .bucket_map import MAP_PATIENCE, BucketMap
 from .links import Node
-from .routing import MAP_PATIENCE, buckets_of
+from .routing import owner_for
 
 T = TypeVar("T")
 
@@ -63,8 +63,8 @@ class _OnNode(Router):
         """Never so for a job with a key, which the node refuses after the move of any of its buckets."""
         if call.route[0] == "work":
             return not call.route[1]
-        owners = [self._known.owner_of.get(bucket) for bucket in buckets_of(self._known, call) or ()]
-        return bool(owners) and all(owner and owner.node is self._node for owner in owners)
+        owner = owner_for(self._known, call)
+        return owner is not None and owner.node is self._node
 
     async def _add_unguarded(self, call: Call[T], is_async: bool) -> T:
         """A savepoint would cost two round trips. Only a hand-over or a dropped queue makes the node refuse this."""
@@ -80,10 +80,9 @@ class _OnNode(Router):
         """A node checks the bucket of a partition, but for a job with a key, only that the caller's map is current."""
         if call.route[0] == "log" or not call.route[1]:
             return None
-        buckets = buckets_of(self._known, call) or [
+        owner = owner_for(self._known, call) or self._known.owner_of.get(
             await self._run(Call("SELECT queen_cluster.bucket(%s::text)", call.params[:1], first_value), is_async)
-        ]
-        owner = self._known.owner_of.get(buckets[0])
+        )
         if owner is None or owner.node is not self._node:
             raise _elsewhere(
                 f"jobs of queue {call.params[0]!r} with a key, dedup key or delay do not belong to {self._node.name}"

@@ -100,7 +100,7 @@ class Nodes:
         self._session = Session(shared.worker)
         self._conn = Connection(conninfo)
         self._problems = Problems(shared.log, "")
-        self._map = BucketMap(conninfo, 1, TIMEOUT, lambda: None)
+        self._map = BucketMap(conninfo, 1, TIMEOUT)
         self._seen: dict[Node, tuple[int, int | None]] = {}
         # The loops that wait for a slot, of one handler or of any. So a busy node does not starve the others.
         self._lines: defaultdict[Handler | None, list[NodeLoop]] = defaultdict(list)
