@@ -30,9 +30,10 @@ def with_trace(headers: Headers | None) -> Headers | None:
     return {**(headers or {}), **carrier} if carrier else headers
 
 
-def _context_of(delivery: Any) -> Any:
-    carrier = {"traceparent": delivery.traceparent, "tracestate": delivery.tracestate}
-    return _propagator().extract({name: value for name, value in carrier.items() if value})
+def context_of(delivery: Any) -> Any:
+    """Also takes the request of a Celery task, whose attributes are its headers."""
+    carrier = {name: getattr(delivery, name, None) for name in ("traceparent", "tracestate")}
+    return _propagator().extract({name: value for name, value in carrier.items() if isinstance(value, str)})
 
 
 @contextmanager
@@ -44,11 +45,11 @@ def span(deliveries: Sequence[Any], no_error: tuple[type[BaseException], ...]) -
     attributes = {"messaging.system": "queen", "messaging.destination.name": first.queue}
     parent, links = None, []
     if len(deliveries) == 1:
-        parent = _context_of(first)
+        parent = context_of(first)
         attributes["messaging.message.id"] = str(first.id)
     else:
         traced = (delivery for delivery in deliveries if delivery.traceparent)
-        links = [trace.Link(trace.get_current_span(_context_of(delivery)).get_span_context()) for delivery in traced]
+        links = [trace.Link(trace.get_current_span(context_of(delivery)).get_span_context()) for delivery in traced]
     tracer = trace.get_tracer("pg_queen")
     with tracer.start_as_current_span(f"process {first.queue}", parent, trace.SpanKind.CONSUMER, attributes, links):
         try:

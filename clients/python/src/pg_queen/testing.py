@@ -27,7 +27,7 @@ from ._worker.declaration import source_of
 from ._worker.handler_lease import HandlerLease
 from ._worker.handling import Resolve, awaited, handle
 from ._worker.leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING
-from ._worker.protocol import Result, encode
+from ._worker.protocol import Report, Result, encode
 from ._worker.task import Task
 from .errors import Error, Lost, NotAllowed, sqlstate, warn
 
@@ -191,8 +191,7 @@ async def _checked(run: _Run, call: Call[str]) -> Result:
     return result
 
 
-def _report(leases: list[HandlerLease]) -> Call[Any]:
-    reports = [lease.report(lease.outcome or UNSTARTED) for lease in leases]
+def _report(reports: list[Report]) -> Call[Any]:
     return Call("SELECT queen.worker_report(NULL, %s::text::json)::text", [encode(reports)])
 
 
@@ -235,7 +234,7 @@ async def _run_jobs(
                 resting.update(_next_id(lease) for lease in leases if not _may_run_again(lease))
     finally:
         if taken_again:
-            await run(_report(taken_again))
+            await run(_report([lease.report(UNSTARTED) for lease in taken_again]))
     for option, met in ("cancel_at", mishaps.cancelled), ("time_out", mishaps.timed_out):
         if (name := getattr(mishaps, option)) is not None and not met:
             raise AssertionError(f"{option}={name!r}: no job came to a new step or an unfinished wait of that name")
@@ -293,7 +292,7 @@ async def _run_task(
     is_recorded = False
     try:
         await _handle_with_steps(conn, run, resolve, task, replay, mishaps)
-        await run(_report(task.leases))
+        await run(_report([lease.report(lease.outcome or UNSTARTED) for lease in task.leases]))
         is_recorded = True
     finally:
         # Ctrl-C and pytest.fail always end the test. If the handler has broken the connection, its error says more

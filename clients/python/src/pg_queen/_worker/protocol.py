@@ -90,7 +90,7 @@ encode = encoder(separators=(",", ":"))
 parse: Callable[[str], Result] = json.loads
 
 
-def _array(elements: Iterable[str | None]) -> str:
+def text_array(elements: Iterable[str | None]) -> str:
     quoted = ("NULL" if it is None else '"' + it.replace("\\", "\\\\").replace('"', '\\"') + '"' for it in elements)
     return "{" + ",".join(quoted) + "}"
 
@@ -100,7 +100,7 @@ class Sources:
 
     def __init__(self, pairs: Iterable[tuple[str, str | None]] = ()) -> None:
         self.pairs = list(pairs)
-        self.arrays = _array(queue for queue, _ in self.pairs), _array(group for _, group in self.pairs)
+        self.arrays = text_array(queue for queue, _ in self.pairs), text_array(group for _, group in self.pairs)
 
 
 def identity(library: str, name: str | None, slots: int) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from .._calls import Call
-from .._worker.protocol import Report, Taken, encode
+from .._worker.protocol import Taken, text_array
 
 ANSWERS = "celery.answers"
 BINDINGS = "celery.bindings"
@@ -98,10 +98,6 @@ class Entry(NamedTuple):
 to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
 
-def text_array(values: Iterable[str]) -> str:
-    return "{" + ",".join('"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"' for value in values) + "}"
-
-
 def _column(rows: Sequence[Sequence[Any]]) -> list[Any]:
     return [row[0] for row in rows]
 
@@ -162,10 +158,6 @@ def push(log: str, partition: str, job: str, transient: bool) -> Call[Any]:
         f"{', ' + TRANSIENT if transient else ''} FROM (SELECT %s::text::json) s(j)",
         [log, partition, job],
     )
-
-
-def report_in_test(report: Report) -> Call[Any]:
-    return Call("SELECT queen.worker_report(NULL, %s::text::json)::text", [encode([report])])
 
 
 def _partition_of(task_id: str) -> str:

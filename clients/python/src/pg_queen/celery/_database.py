@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-import itertools
 import json
 import os
-import re
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -182,8 +180,7 @@ class Database:
 @cache
 def _statement(sql: str, has_rows: bool) -> str:
     """A Connection takes numbered parameters, and returns a single value."""
-    numbers = itertools.count(1)
-    sql = re.sub("%s", lambda _: f"${next(numbers)}", sql)
+    sql = Call(sql, ()).numbered_sql()
     return f"SELECT json_agg(result) FROM ({sql}) result" if has_rows else sql
 
 

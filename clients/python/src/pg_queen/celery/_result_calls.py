@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, TypedDict
 
 from .._calls import Call
-from .._worker.protocol import encode
-from ._calls import TRANSIENT, text_array
+from .._worker.protocol import encode, text_array
+from ._calls import TRANSIENT
 
 DEFAULT_QUEUE = "celery.results"
 HEADER = "queen_results"

@@ -10,7 +10,7 @@ from celery import signals
 from celery._state import get_current_worker_task
 
 from .._encoding import TYPE_HEADER
-from .._tracing import is_tracing
+from .._tracing import context_of, is_tracing
 from ..errors import Error
 from . import _ending
 from ._format import Parts
@@ -109,10 +109,8 @@ def _start_span(task: Any, **_: Any) -> None:
     if not (is_ours and is_tracing()) or "opentelemetry.instrumentation.celery" in sys.modules:
         return
     from opentelemetry import trace
-    from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-    carrier = {name: value for name in ("traceparent", "tracestate") if isinstance(value := request.get(name), str)}
-    parent = TraceContextTextMapPropagator().extract(carrier)
+    parent = context_of(request)
     attributes = {"messaging.system": "queen", "messaging.message.id": request.id}
     tracer = trace.get_tracer("pg_queen")
     request._queen_span = stack = ExitStack()

@@ -17,7 +17,7 @@ from .._drivers import Connection, execute
 from .._verdicts import Fail
 from .._worker.protocol import encode
 from ..errors import describe
-from ..testing import run_jobs
+from ..testing import _report, run_jobs
 from . import _calls, _ending, _format
 from ._leases import REVOKED, verdict_on
 from ._transactions import test_connection
@@ -74,7 +74,7 @@ def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_erro
     row = row._replace(is_needed=job._steps.is_needed, has_steps=job._steps.has_steps)
 
     def report(**outcome: Any) -> None:
-        execute(conn, _calls.report_in_test(verdict_on(row, outcome)))
+        execute(conn, _report([verdict_on(row, outcome)]))
 
     parts = _format.decode(row, None)
     message = Message(
