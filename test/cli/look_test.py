@@ -286,7 +286,7 @@ def table(db):
         equal(sorted(re.search("[-0-9a-f]{36}", line)[0] for line in lines), ids)
         equal({width(line) for line in lines}, {columns})
         equal(("…" in "".join(lines), "attempts" in head), (True, columns == 150))
-    contains(on_terminal(db, "ls", "q", NO_COLOR=""), "\x1b[31mdead\x1b[0m")
+    assert re.search(r"\x1b\[31mdead *\x1b\[0m", on_terminal(db, "ls", "q", NO_COLOR=""))
     contains(db.queen("ls", "q", "--format", "table", COLUMNS="").stdout.decode(), "x" * 300)
 
 

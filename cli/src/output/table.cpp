@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <map>
+#include <sstream>
 
 #include "base/text.h"
 #include "output/terminal.h"
@@ -16,8 +17,6 @@ namespace queen::cli
 
 namespace
 {
-
-constexpr size_t gap = 2;
 
 /* Columns are given up to leave a long text this much, and it is never cut to less than the second. */
 constexpr size_t readable_width = 24;
@@ -116,10 +115,12 @@ readable(const Cell &cell, ValueType type, Show show)
 	}
 }
 
-void
-end_line(std::string &out)
+GridCell
+fitted(const std::string &text, Show show, size_t width)
 {
-	out.erase(out.find_last_not_of(' ') + 1) += '\n';
+	if (show == Show::id && text.size() > width)
+		return {text.substr(text.size() - short_id_digits)};
+	return {cut_to_width(text, width), show == Show::state ? colour_of(text) : Colour::none};
 }
 
 } // namespace
@@ -145,8 +146,8 @@ Table::layout(const Result &result) const
 		size_t total = 0;
 
 		for (const size_t width : capped(cap))
-			total += width > 0 ? width + gap : 0;
-		return total <= room + gap;
+			total += width > 0 ? width + column_gap : 0;
+		return total <= room + column_gap;
 	};
 	size_t cap = room;
 
@@ -169,12 +170,9 @@ Table::page(const Result &result, const std::vector<Row> &rows)
 	/* more than the widest terminal shows, even if each character has four bytes */
 	const size_t most_bytes = output_width() > 0 ? 4 * output_width() + 8 : std::string::npos;
 	std::vector<std::vector<std::string>> lines(rows.size());
-	std::vector<std::string> titles;
-	std::vector<bool> to_right;
-	std::string out;
 
 	if (rows.empty())
-		return out;
+		return "";
 	resolve(columns_, result);
 	wanted_.resize(columns_.size());
 	for (size_t i = 0; i < columns_.size(); i++)
@@ -183,7 +181,7 @@ Table::page(const Result &result, const std::vector<Row> &rows)
 		const int place = place_of(result, column);
 		const ValueType type(result.column_type(place));
 		bool is_shown = column.keep == Keep::always || wanted_[i] > 0;
-		size_t width = display_width(titles.emplace_back(for_terminal(column.title)));
+		size_t width = display_width(for_terminal(column.title));
 
 		for (size_t line = 0; line < rows.size(); line++)
 		{
@@ -194,40 +192,32 @@ Table::page(const Result &result, const std::vector<Row> &rows)
 			is_shown |= is_used(rows[line][place], type);
 		}
 		wanted_[i] = is_shown ? std::max(wanted_[i], width) : 0;
-		to_right.push_back(is_number(type));
 	}
 
 	const std::vector<size_t> widths = layout(result);
-	const auto append_line = [&](const std::vector<std::string> &cells, bool is_head) {
-		for (size_t i = 0; i < cells.size(); i++)
-		{
-			if (widths[i] == 0)
-				continue;
+	const bool has_head =
+		!std::ranges::equal(widths, widths_, [](size_t now, size_t before) { return (now > 0) == (before > 0); });
+	std::vector<std::vector<GridCell>> grid(has_head + lines.size());
+	std::vector<GridColumn> shown;
 
-			const bool is_short_id = columns_[i].show == Show::id && cells[i].size() > widths[i];
-			const std::string text =
-				is_short_id ? cells[i].substr(cells[i].size() - short_id_digits) : cut_to_width(cells[i], widths[i]);
-			const size_t padding = widths[i] - display_width(text);
-			const Colour colour = columns_[i].show == Show::state ? colour_of(text) : Colour::none;
-
-			out.append(to_right[i] ? padding : 0, ' ') += coloured(text, is_head ? Colour::bold : colour);
-			out.append((to_right[i] ? 0 : padding) + gap, ' ');
-		}
-		end_line(out);
-	};
-
-	if (!std::ranges::equal(widths, widths_, [](size_t now, size_t before) { return (now > 0) == (before > 0); }))
-		append_line(titles, true);
+	for (size_t i = 0; i < columns_.size(); i++)
+	{
+		if (widths[i] == 0)
+			continue;
+		shown.push_back({widths[i], is_number(type_of(result, columns_[i]))});
+		if (has_head)
+			grid[0].push_back({cut_to_width(for_terminal(columns_[i].title), widths[i]), Colour::bold});
+		for (size_t line = 0; line < lines.size(); line++)
+			grid[has_head + line].push_back(fitted(lines[line][i], columns_[i].show, widths[i]));
+	}
 	widths_ = widths;
-	for (const std::vector<std::string> &line : lines)
-		append_line(line, false);
-	return out;
+	return aligned(shown, grid);
 }
 
 std::string
 expanded(const Result &result, const Row &row, std::vector<Column> columns)
 {
-	std::string out;
+	std::vector<std::vector<GridCell>> grid;
 	size_t indent = 0;
 
 	resolve(columns, result);
@@ -237,7 +227,7 @@ expanded(const Result &result, const Row &row, std::vector<Column> columns)
 		return cell.is_null() || (column.keep != Keep::always && !is_used(cell, type_of(result, column)));
 	});
 	for (const Column &column : columns)
-		indent = std::max(indent, display_width(column.title) + gap);
+		indent = std::max(indent, display_width(column.title) + column_gap);
 	for (const Column &column : columns)
 	{
 		const Cell cell = row[place_of(result, column)];
@@ -248,15 +238,14 @@ expanded(const Result &result, const Row &row, std::vector<Column> columns)
 			text = indented_json(text, std::max(output_width(), indent + 60) - indent);
 		if (column.show == Show::age && !type.is_array)
 			text = short_time(cell.view()) + " (" + text + ")";
-		out += coloured(for_terminal(column.title), Colour::bold);
-		out.append(indent - display_width(column.title), ' ');
-		/* further lines are indented, so that a value cannot pass for another column */
-		for (const char byte :
-			 coloured(for_terminal(text, true), column.show == Show::state ? colour_of(text) : Colour::none))
-			(out += byte).append(byte == '\n' ? indent : 0, ' ');
-		end_line(out);
+
+		std::istringstream lines(for_terminal(text, true) + '\n');
+
+		/* further lines have no title, so that a value cannot pass for another column */
+		for (std::string title = for_terminal(column.title), line; std::getline(lines, line); title.clear())
+			grid.push_back({{title, Colour::bold}, fitted(line, column.show, std::string::npos)});
 	}
-	return out;
+	return aligned({{}, {}}, grid);
 }
 
 } // namespace queen::cli

@@ -3,6 +3,7 @@
  */
 #include "output/terminal.h"
 
+#include <libsmartcols/libsmartcols.h>
 #include <poll.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
@@ -11,6 +12,7 @@
 #include <cstdio>
 #include <cstring>
 #include <cwchar>
+#include <memory>
 #include <mutex>
 #include <utility>
 
@@ -60,19 +62,31 @@ write_error(const std::string &text, bool is_progress = false)
 	std::fputs(((std::exchange(progress_is_shown, is_progress) ? "\r\033[K" : "") + text).c_str(), stderr);
 }
 
+/* The output is UTF-8 whatever the user's locale is. */
+const locale_t utf8_locale = newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr);
+
 size_t
 width_of(char32_t character)
 {
 	if (character < 0x7f)
 		return 1;
 
-	/* the output is UTF-8 whatever the user's locale is */
-	static const locale_t utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr);
-	const locale_t before = uselocale(utf8);
+	const locale_t before = uselocale(utf8_locale);
 	const int width = wcwidth(static_cast<wchar_t>(character));
 
 	uselocale(before);
 	return width < 0 ? 1 : width;
+}
+
+/* Null if there is none, or none is wanted. */
+const char *
+code_of(Colour colour)
+{
+	static constexpr const char *codes[] = {nullptr,	"\033[1m",	"\033[2m", "\033[31m",
+											"\033[32m", "\033[33m", "\033[34m"};
+	static const bool wanted = takes_escapes(STDOUT_FILENO) && variable("NO_COLOR").empty();
+
+	return wanted ? codes[static_cast<int>(colour)] : nullptr;
 }
 
 } // namespace
@@ -127,14 +141,46 @@ output_width()
 }
 
 std::string
-coloured(std::string text, Colour colour)
+coloured(const std::string &text, Colour colour)
 {
-	static constexpr const char *codes[] = {"", "\033[1m", "\033[2m", "\033[31m", "\033[32m", "\033[33m", "\033[34m"};
-	static const bool wanted = takes_escapes(STDOUT_FILENO) && variable("NO_COLOR").empty();
+	return code_of(colour) == nullptr || text.empty() ? text : code_of(colour) + text + "\033[0m";
+}
 
-	if (!wanted || colour == Colour::none || text.empty())
-		return text;
-	return codes[static_cast<int>(colour)] + text + "\033[0m";
+std::string
+aligned(const std::vector<GridColumn> &columns, const std::vector<std::vector<GridCell>> &lines)
+{
+	const std::unique_ptr<libscols_table, decltype(&scols_unref_table)> table(scols_new_table(), scols_unref_table);
+	char *text = nullptr;
+	int failure = 0;
+
+	if (columns.empty() || lines.empty())
+		return "";
+	/* the library would cut without a mark, and escape our escapes */
+	scols_table_set_termforce(table.get(), SCOLS_TERMFORCE_NEVER);
+	for (const auto enable : {scols_table_enable_noencoding, scols_table_enable_noheadings, scols_table_enable_minout,
+							  scols_table_enable_colors})
+		enable(table.get(), 1);
+	scols_table_set_column_separator(table.get(), std::string(column_gap, ' ').c_str());
+	for (const GridColumn &column : columns)
+		scols_table_new_column(table.get(), "", static_cast<double>(column.least_width),
+							   column.to_right ? SCOLS_FL_RIGHT : 0);
+	for (const std::vector<GridCell> &cells : lines)
+	{
+		libscols_line *line = scols_table_new_line(table.get(), nullptr);
+
+		for (size_t i = 0; i < cells.size(); i++)
+			failure |= scols_line_set_data(line, i, cells[i].text.c_str()) |
+					   scols_cell_set_color(scols_line_get_cell(line, i), code_of(cells[i].colour));
+	}
+
+	const locale_t before = uselocale(utf8_locale);
+
+	failure |= scols_print_table_to_string(table.get(), &text);
+	uselocale(before);
+
+	const std::unique_ptr<char, decltype(&std::free)> owner(text, std::free);
+
+	return failure == 0 ? std::string(text) + '\n' : throw std::bad_alloc();
 }
 
 size_t

@@ -7,6 +7,7 @@
 #include <chrono>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/error.h"
 
@@ -45,11 +46,29 @@ enum class Colour
 };
 
 /* For standard output: unchanged in a pipe, with NO_COLOR, and on a dumb terminal. The text must be safe already. */
-std::string coloured(std::string text, Colour colour);
+std::string coloured(const std::string &text, Colour colour);
 
 /* These two take safe text, as for_terminal returns it. What is cut ends in an ellipsis. */
 size_t display_width(std::string_view text);
 std::string cut_to_width(std::string_view text, size_t width);
+
+/* Safe text, on one line. */
+struct GridCell
+{
+	std::string text;
+	Colour colour = Colour::none;
+};
+
+struct GridColumn
+{
+	size_t least_width = 0;
+	bool to_right = false;
+};
+
+inline constexpr size_t column_gap = 2;
+
+/* The lines in columns, with colours as for coloured. Nothing is cut. */
+std::string aligned(const std::vector<GridColumn> &columns, const std::vector<std::vector<GridCell>> &lines);
 
 /* A line on standard error. The text may contain anything. */
 void note(std::string_view text);
