@@ -24,8 +24,25 @@ struct Advice
 	const char *remedy; /* null: shrink it by hand */
 };
 
+const char *
+repack_advice(const char *table)
+{
+	StringInfoData database;
+
+	/* for a shell, within single quotes */
+	initStringInfo(&database);
+	for (const char *c = get_database_name(MyDatabaseId); *c != '\0'; c++)
+		if (*c == '\'')
+			appendStringInfoString(&database, "'\\''");
+		else
+			appendStringInfoChar(&database, *c);
+	return psprintf("VACUUM FULL returns the space, but stops the queues while it runs. To avoid that, create the "
+					"extension pg_repack, and run: pg_repack --no-kill-backend --table=%s --dbname='%s'",
+					table, database.data);
+}
+
 Advice
-advice_for(SpaceObstacle obstacle)
+advice_for(SpaceObstacle obstacle, const char *table)
 {
 	switch (obstacle)
 	{
@@ -41,12 +58,10 @@ advice_for(SpaceObstacle obstacle)
 		case SpaceObstacle::snapshot:
 			return {"A long transaction keeps it from being shrunk.",
 					"The space is returned after that transaction has ended. pg_stat_queen_storage names it."};
-		case SpaceObstacle::lock:
-			return {"It could not be shrunk, because transactions were using it all the time.", nullptr};
-		case SpaceObstacle::fixed_rows:
-			return {"The rows at its end are not moved, because the table is published, decoded or altered, or they "
-					"are too large, too many, or dated in the future.",
-					nullptr};
+		case SpaceObstacle::in_use:
+			return {"It could not be truncated, because it has rows at its end, or transactions were using it all the "
+					"time.",
+					repack_advice(table)};
 		case SpaceObstacle::error:
 			return {"The last attempt to shrink it failed; the server's log says why.", nullptr};
 	}
@@ -59,11 +74,9 @@ add_bloat(LocalArray<Problem> *problems, const TableUsage &usage, const TableWat
 	const char *name = usage.heap.name;
 	const Advice advice =
 		space_is_reclaimed()
-			? advice_for(watch.obstacle)
+			? advice_for(watch.obstacle, name)
 			: Advice{"Returning it automatically needs preloading, queen.reclaim_space and queen.maintain_interval."};
 
-	if (!usage.is_bloated() || watch.busy_counts >= 2)
-		return;
 	problems->append(
 		{space_is_reclaimed() && watch.obstacle == SpaceObstacle::none ? Severity::notice : Severity::warning, "bloat",
 		 psprintf("Table %s is mostly empty space", name),
@@ -71,9 +84,9 @@ add_bloat(LocalArray<Problem> *problems, const TableUsage &usage, const TableWat
 				  advice.cause),
 		 advice.remedy != nullptr
 			 ? advice.remedy
-			 : psprintf("To return it now, run VACUUM (TRUNCATE) %s and REINDEX TABLE CONCURRENTLY %s. If that is not "
-						"enough, use pg_repack, or VACUUM FULL, which stops the queues while it runs.",
-						name, name)});
+			 : psprintf("Run VACUUM (TRUNCATE, INDEX_CLEANUP) %1$s and REINDEX TABLE CONCURRENTLY %1$s. If rows at its "
+						"end remain, %2$s",
+						name, repack_advice(name))});
 }
 
 void
@@ -113,7 +126,8 @@ space_problems_find(LocalArray<Problem> *problems)
 			continue;
 		if (usage.disk.is_low())
 			full = usage.disk;
-		add_bloat(problems, usage, watch);
+		if (usage.is_bloated() && watch.busy_counts < 2)
+			add_bloat(problems, usage, watch);
 		add_starved_vacuum(problems, usage, watch);
 	}
 	if (full.is_low())

@@ -24,8 +24,7 @@ enum class SpaceObstacle : uint8
 	standby,
 	standby_query,
 	snapshot,
-	lock,
-	fixed_rows,
+	in_use, /* it has rows at its end, or is never free to be locked */
 	error,
 };
 

@@ -1,17 +1,16 @@
 /*
- * space_reclaim.cpp: vacuuming, truncating and reindexing. See space.h and space.README.md.
+ * space_reclaim.cpp: running VACUUM, CLUSTER and REINDEX. See space.h and space.README.md.
  *
- * Locks: those of VACUUM and REINDEX CONCURRENTLY. It never waits for an exclusive lock on a table, because all callers
- * would wait behind it. Runs in the compactor.
+ * Locks: those of these commands. It never waits for an exclusive lock on a table, because all callers would wait behind
+ * it. Runs in the compactor.
  */
-#include "log/browse/moment.h"
 #include "server/clock.h"
 #include "server/processes/loading.h"
 #include "server/settings.h"
+#include "server/transactions/subtransaction.h"
 #include "upkeep/space.h"
-#include "upkeep/space_moves.h"
 #include "upkeep/space_plan.h"
-#include "upkeep/space_truncation.h"
+#include "upkeep/space_usage.h"
 
 namespace queen
 {
@@ -19,10 +18,9 @@ namespace queen
 namespace
 {
 
-constexpr const char *plain_vacuum = "VACUUM (TRUNCATE off, INDEX_CLEANUP on)";
-
-/* Callers have the table for so long between two steps that lock it. */
-constexpr long pause_between_steps_ms = 40;
+/* Callers wait while a table is rewritten. Its size is only an estimate, so the time has a limit, too. */
+constexpr int64 max_rewritten_bytes = 4 * megabyte;
+constexpr int max_rewrite_ms = 1000;
 
 /* How long to wait for other transactions. A standby, which probably has our settings, must get to report its snapshots. */
 int
@@ -191,75 +189,78 @@ lock_for_maintenance(LockRelId *table)
 	MemoryContextSwitchTo(caller);
 }
 
-/* Repeat a step that locks a table. Returns after ten seconds, so that the caller can check for queries that have begun since. */
-template <typename Step>
-ShrinkStep
-take_steps(Oid table, Step step)
+bool
+fits_on_disk(int64 bytes, const DiskSpace &disk)
 {
-	const int64 end = monotonic_now() + 10 * USECS_PER_SEC;
-	LockRelId id = {table, MyDatabaseId};
-	ShrinkStep last = ShrinkStep::more;
+	return 2 * bytes < disk.free - disk.reserve / 2;
+}
 
-	for (; last == ShrinkStep::more && monotonic_now() < end; nap(pause_between_steps_ms))
+/* A dump fails if a table is rewritten after its snapshot: see sql/88_all_tables.sql. */
+bool
+is_being_dumped()
+{
+	pgstat_clear_snapshot();
+	return !has_no_rows("SELECT FROM pg_stat_activity WHERE datname = current_database() AND backend_xmin IS NOT NULL "
+						"AND (application_name = 'pg_dump' OR xact_start < now() - interval '1 s') "
+						"AND backend_type = 'client backend'");
+}
+
+/* Call it in a subtransaction. It raises 55P03 if it gives up. */
+void
+cluster_briefly(Oid table)
+{
+	const char *commands = cluster_commands(table);
+	ListCell *cell;
+
+	/* a sequential scan would read all the empty pages, and CLUSTER uses the index unless that scan is cheaper */
+	for (const char *cost :
+		 {"seq_page_cost", "random_page_cost", "cpu_tuple_cost", "cpu_index_tuple_cost", "cpu_operator_cost"})
+		(void) set_config_option(cost, "0", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	(void) set_config_option("enable_indexscan", "on", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	enable_timeout_after(LOCK_TIMEOUT, max_rewrite_ms);
+	foreach (cell, pg_parse_query(commands))
 	{
-		/* autovacuum gives way only to a process that waits for its lock */
-		lock_for_maintenance(&id);
-		UnlockRelationIdForSession(&id, ShareUpdateExclusiveLock);
-		(void) keep_trying(5, [&] {
-			last = try_lock_extension() == ExtensionLock::locked && loading_hold_off() ? step() : ShrinkStep::no_lock;
-			return last != ShrinkStep::no_lock;
-		});
+		PlannedStmt *plan = makeNode(PlannedStmt);
+
+		plan->commandType = CMD_UTILITY;
+		plan->utilityStmt = lfirst_node(RawStmt, cell)->stmt;
+		/* a subcommand fires no event trigger */
+		standard_ProcessUtility(plan, commands, false, PROCESS_UTILITY_SUBCOMMAND, nullptr, nullptr, None_Receiver,
+								nullptr);
+		CommandCounterIncrement();
 	}
-	return last;
+	disable_timeout(LOCK_TIMEOUT, true);
+	CHECK_FOR_INTERRUPTS();
+	if (is_being_dumped())
+		ereport(ERROR, (errcode(ERRCODE_LOCK_NOT_AVAILABLE), errmsg("a dump has begun")));
+}
+
+/* Copy the few rows that keep a table from being truncated to a new file. */
+void
+rewrite_table(const FileUsage &heap)
+{
+	LockRelId id = {heap.id, MyDatabaseId};
+
+	pgstat_report_activity(STATE_RUNNING, psprintf("CLUSTER %s", heap.name));
+	/* autovacuum gives way only to a process that waits for its lock */
+	lock_for_maintenance(&id);
+	UnlockRelationIdForSession(&id, ShareUpdateExclusiveLock);
+	(void) keep_trying(5, [&] {
+		if (try_lock_extension() != ExtensionLock::locked || !loading_hold_off() || is_being_dumped() ||
+			!ConditionalLockRelationOid(heap.id, AccessExclusiveLock))
+			return false;
+
+		ErrorData *error = try_in_subtransaction([&] { cluster_briefly(heap.id); });
+
+		disable_timeout(LOCK_TIMEOUT, false);
+		if (error != nullptr && error->sqlerrcode != ERRCODE_LOCK_NOT_AVAILABLE)
+			ReThrowError(error);
+		return true;
+	});
 }
 
 SpaceObstacle
-move_stragglers(Table table, const TableUsage &usage)
-{
-	Stragglers stragglers = {};
-
-	in_transaction([&] { stragglers = stragglers_find(table, usage); });
-
-	/* let followers get past the segments first */
-	const int64 age = Max(GetCurrentTimestamp() - stragglers.last_push, 0);
-	const int64 begin = monotonic_now() + Min(setting_maintain_interval * USECS_PER_SEC, 2 * follower_absence) - age;
-
-	while (stragglers.rows.count > 0 && monotonic_now() < begin)
-		nap(100);
-	while (stragglers.rows.count > 0)
-	{
-		const auto step = [&] {
-			if (!ConditionalLockRelationOid(table_oid(table), AccessExclusiveLock))
-				return ShrinkStep::no_lock;
-			stragglers_move(table, &stragglers);
-			return stragglers.rows.count > 0 ? ShrinkStep::more : ShrinkStep::done;
-		};
-
-		if (take_steps(usage.heap.id, step) == ShrinkStep::no_lock)
-			return SpaceObstacle::lock;
-		if (!await_snapshots(table))
-			return SpaceObstacle::snapshot;
-	}
-	return stragglers.has_fixed ? SpaceObstacle::fixed_rows : SpaceObstacle::none;
-}
-
-SpaceObstacle
-truncate_file(const FileUsage &file)
-{
-	Truncation truncation = {file.id, InvalidBlockNumber};
-	ShrinkStep last = file.is_sparse ? ShrinkStep::more : ShrinkStep::done;
-
-	while (last == ShrinkStep::more)
-	{
-		if (!await_standbys())
-			return SpaceObstacle::standby_query;
-		last = take_steps(file.id, [&] { return truncation_step(&truncation); });
-	}
-	return last == ShrinkStep::done ? SpaceObstacle::none : SpaceObstacle::lock;
-}
-
-SpaceObstacle
-truncate_table(Table table, const TableUsage &usage)
+shrink_heap(Table table, TableUsage usage)
 {
 	/* A session inserts near the page that it used last. Make all ask the free space map, which now offers the front. */
 	in_transaction([&] {
@@ -268,18 +269,26 @@ truncate_table(Table table, const TableUsage &usage)
 				CacheInvalidateRelcacheByRelid(id);
 	});
 
-	const SpaceObstacle obstacle = await_snapshots(table) ? move_stragglers(table, usage) : SpaceObstacle::snapshot;
+	const bool has_old_snapshot = !await_snapshots(table);
 
-	/* the end may be empty in spite of an obstacle */
-	run_command(plain_vacuum, usage.heap.name);
+	/* the end may be empty in spite of a snapshot */
+	if (has_old_snapshot && !await_standbys())
+		return SpaceObstacle::standby_query;
+	run_command("VACUUM (TRUNCATE on, INDEX_CLEANUP on)", usage.heap.name);
+	if (has_old_snapshot)
+		return SpaceObstacle::snapshot;
+	/* the followers of a log would be told that they may have missed messages, because their positions name the file */
+	if (table == Table::log_segments || !measure(table, &usage) || !usage.has_sparse_heap())
+		return SpaceObstacle::none;
 
-	SpaceObstacle other = truncate_file(usage.heap);
+	const int64 used = usage.heap.used + usage.toast.used;
 
-	if (other == SpaceObstacle::none)
-		other = truncate_file(usage.toast);
-	/* or the planner would go on expecting few rows in each page */
-	run_command("ANALYZE (SKIP_LOCKED)", usage.heap.name);
-	return other != SpaceObstacle::none ? other : obstacle;
+	if (used > max_rewritten_bytes || !fits_on_disk(used + megabyte, usage.disk))
+		return SpaceObstacle::none;
+	if (!await_snapshots(table))
+		return SpaceObstacle::snapshot;
+	rewrite_table(usage.heap);
+	return SpaceObstacle::none;
 }
 
 /* These commands wait for older transactions, and leave an invalid index if they give up. So wait before they start. */
@@ -290,7 +299,7 @@ rebuild_indexes(Table table, const TableUsage &usage)
 	LockRelId id = {usage.heap.id, MyDatabaseId};
 
 	for (const FileUsage &index : usage.indexes)
-		if (index.is_sparse && 2 * index.used < usage.disk.free - usage.disk.reserve / 2)
+		if (index.is_sparse && fits_on_disk(index.used, usage.disk))
 			sparse.append(index.name);
 	if (sparse.count + usage.leftovers.count == 0)
 		return true;
@@ -328,7 +337,7 @@ work_on(Table table, SpaceWork work)
 	TableUsage usage;
 
 	if (!measure(table, &before))
-		return SpaceObstacle::lock;
+		return SpaceObstacle::in_use;
 	if (work == SpaceWork::shrink && !may_lock_on_standbys(before))
 		return SpaceObstacle::standby;
 	/* at autovacuum's pace, so that checkpoints keep up with its WAL */
@@ -338,24 +347,21 @@ work_on(Table table, SpaceWork work)
 		in_transaction([&] { extend_free_space_maps(before); });
 	/* VACUUM may have to extend the free space and visibility maps */
 	disk_reserve_rescue();
-	run_command(plain_vacuum, before.heap.name);
+	run_command("VACUUM (TRUNCATE off, INDEX_CLEANUP on)", before.heap.name);
 	if (work == SpaceWork::vacuum)
 		return obstacle;
-	if (before.heap.is_sparse || before.toast.is_sparse)
-		obstacle = truncate_table(table, before);
+	if (before.has_sparse_heap())
+		obstacle = shrink_heap(table, before);
 
 	/* after the truncation, because a rebuild reads the whole table twice */
-	if (obstacle != SpaceObstacle::standby_query && obstacle != SpaceObstacle::snapshot && measure(table, &usage) &&
-		!rebuild_indexes(table, usage))
+	if (obstacle == SpaceObstacle::none && measure(table, &usage) && !rebuild_indexes(table, usage))
 		obstacle = SpaceObstacle::snapshot;
 	if (!measure(table, &usage))
-		return SpaceObstacle::lock;
+		return SpaceObstacle::in_use;
 	if (usage.size < before.size)
 		ereport(LOG, (errmsg("table %s was shrunk from %s to %s", usage.heap.name, size_in_words(before.size),
 							 size_in_words(usage.size))));
-	/* callers have written at the end again */
-	return obstacle == SpaceObstacle::none && usage.is_bloated() && usage.waste > before.waste / 2 ? SpaceObstacle::lock
-																								   : obstacle;
+	return obstacle == SpaceObstacle::none && usage.is_bloated() ? SpaceObstacle::in_use : obstacle;
 }
 
 SpaceObstacle
@@ -381,7 +387,7 @@ attempt(Table table, SpaceWork work)
 		HOLD_INTERRUPTS();
 		/* giving way is no error, and queen.list_problems() reports it if it lasts */
 		if (geterrcode() == ERRCODE_LOCK_NOT_AVAILABLE || geterrcode() == ERRCODE_T_R_DEADLOCK_DETECTED)
-			obstacle = SpaceObstacle::lock;
+			obstacle = SpaceObstacle::in_use;
 		else
 			EmitErrorReport();
 		AbortOutOfAnyTransaction();

@@ -51,19 +51,13 @@ add_rows(Relation heap, Buffer buffer, TransactionId horizon, Sample *sample)
 	}
 }
 
-const char *
-name_of(Relation relation)
-{
-	return quote_qualified_identifier(get_namespace_name(RelationGetNamespace(relation)),
-									  RelationGetRelationName(relation));
-}
-
 FileUsage
 add_file(Relation relation, TableUsage *usage)
 {
 	const bool is_heap = relation->rd_index == nullptr;
 	const int64 blocks = RelationGetNumberOfBlocks(relation);
-	FileUsage file = {RelationGetRelid(relation), name_of(relation), blocks * BLCKSZ, blocks * BLCKSZ};
+	FileUsage file = {RelationGetRelid(relation), relation_name(RelationGetRelid(relation)), blocks * BLCKSZ,
+					  blocks * BLCKSZ};
 
 	usage->size += file.size;
 	if (file.size < min_file_size)
@@ -132,7 +126,7 @@ add_indexes(Relation heap, TableUsage *usage)
 		if (!index->rd_index->indisvalid)
 		{
 			if (is_named_as_leftover(index) && !is_under_maintenance(heap))
-				usage->leftovers.append(name_of(index));
+				usage->leftovers.append(relation_name(RelationGetRelid(index)));
 		}
 		else if (index->rd_rel->relam == BTREE_AM_OID && !index->rd_index->indisexclusion)
 			usage->indexes.append(add_file(index, usage));
@@ -183,6 +177,29 @@ try_open_to_measure(Oid id)
 	if (relation == nullptr)
 		UnlockRelationOid(id, AccessShareLock);
 	return relation;
+}
+
+const char *
+relation_name(Oid id)
+{
+	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(id)), get_rel_name(id));
+}
+
+const char *
+cluster_commands(Oid table)
+{
+	Relation heap = table_open(table, NoLock);
+
+	(void) RelationGetIndexList(heap); /* sets rd_pkindex */
+
+	const char *key = get_rel_name(heap->rd_pkindex);
+
+	table_close(heap, NoLock);
+	if (key == nullptr)
+		elog(ERROR, "table %s has no primary key", relation_name(table));
+	/* the mark would make a later CLUSTER of the whole database lock this table */
+	return psprintf("CLUSTER %1$s USING %2$s; ALTER TABLE %1$s SET WITHOUT CLUSTER", relation_name(table),
+					quote_identifier(key));
 }
 
 bool

@@ -46,6 +46,12 @@ struct TableUsage
 	int64 rows_written;
 	int64 chunks_written;
 
+	bool
+	has_sparse_heap() const
+	{
+		return heap.is_sparse || toast.is_sparse;
+	}
+
 	bool is_bloated() const;
 
 	/* Far more than it takes to start autovacuum. */
@@ -57,6 +63,12 @@ bool table_usage(Table table, TableUsage *usage);
 
 /* Null if the relation is locked or gone. Close it with AccessShareLock. */
 Relation try_open_to_measure(Oid id);
+
+/* Qualified and quoted. */
+const char *relation_name(Oid id);
+
+/* Commands that rewrite a locked table of ours. Unlike VACUUM FULL, they can run in a transaction. */
+const char *cluster_commands(Oid table);
 
 } // namespace queen
 

@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('space', settings => "autovacuum = off\nautovacuum_naptime = 1\nshared_buffers = 64MB\nwal_keep_size = 1GB\n"
+my $node = new_node('space', settings => "autovacuum = off\nautovacuum_naptime = 1\nshared_buffers = 64MB\n"
 	  . "queen.maintain_interval = 1\nqueen.reclaim_space = off\nwal_receiver_status_interval = 1\n");
 
 sub sql { return $node->safe_psql('postgres', $_[0]) }
@@ -25,14 +25,14 @@ sub shrinks
 	pass($what);
 }
 
-# The rows that stay are the last of their files. The messages of the log are in the TOAST table.
+# The jobs that stay are the last rows of their file. The messages of the logs are in the TOAST table.
 sql(q{
 	CREATE EXTENSION amcheck;
 	CREATE TABLE noise AS SELECT string_agg(sha512(int4send(n)), '') AS bytes FROM generate_series(1, 2000) n;
 	SELECT queen.enqueue_array('backlog', array_fill(to_json(repeat('x', 50))::text, ARRAY[10000])) IS NULL FROM generate_series(1, 11);
 	SELECT queen.enqueue('jobs', to_jsonb(n)) FROM generate_series(1, 5) n;
-	SELECT queen.push_bytes('old log', bytes, n::text) FROM noise, generate_series(1, 200) n;
 	SELECT queen.push_bytes('log', bytes) FROM noise;
+	SELECT queen.push_bytes('old log', bytes, n::text) FROM noise, generate_series(1, 200) n;
 });
 sql(q{
 	SELECT queen.enqueue('retries', to_jsonb(n)) FROM generate_series(1, 5) n;
@@ -49,7 +49,7 @@ wait_for_sql($node, 'SELECT count(*) = 0 FROM queen.log_dropped', 'the clean-up'
 my $before = sql($rows);
 
 wait_for_sql($node, 'SELECT ' . problems('vacuum_starved') . q{ ~ 'autovacuum is off. Run VACUUM queen.messages'}, 'a starved vacuum');
-wait_for_sql($node, 'SELECT ' . problems('bloat') . q{ ~ '^warning.*queen.reclaim_space.*VACUUM \(TRUNCATE\) queen.messages'}, 'bloat');
+wait_for_sql($node, 'SELECT ' . problems('bloat') . q{ ~ '^warning.*queen.reclaim_space.*VACUUM \(TRUNCATE, INDEX_CLEANUP\) queen.messages'}, 'bloat');
 is(sql(q{SELECT pg_stat_get_vacuum_count('queen.messages'::regclass)}), '0', 'with queen.reclaim_space off, the problems are only listed');
 
 # as pg_dump does, which takes its snapshot long before it locks our tables
@@ -58,8 +58,6 @@ $dump->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 $node->psql('postgres', 'SET lock_timeout = 200; REINDEX INDEX CONCURRENTLY queen.messages_ready_idx');
 is(sql('SELECT count(*) FROM pg_index WHERE NOT indisvalid'), '1', 'an interrupted rebuild leaves an index');
 
-my ($start, $file, $blocks) = split /\|/,
-  sql(q{SELECT pg_current_wal_flush_lsn(), pg_relation_filepath('queen.messages'), pg_relation_size('queen.messages') / 8192});
 set('queen.reclaim_space = on');
 wait_for_sql($node, 'SELECT ' . problems('bloat') . q{ ~ 'A long transaction'}, 'the obstacle');
 is($dump->query_safe($rows), $before, 'a long transaction is named as the obstacle, and sees all rows');
@@ -76,17 +74,31 @@ finish_load($load, 'no call fails meanwhile');
 sql(q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('light', 100)});
 wait_for_sql($node, 'SELECT count(*) = 0 FROM pg_index WHERE NOT indisvalid', 'the invalid index to be dropped');
 
-my ($wal) = run_command([ 'pg_waldump', '--rmgr=Storage', "--start=$start", '--path=' . $node->data_dir ]);
-cmp_ok($blocks - ($wal =~ /TRUNCATE $file to (\d+) blocks/)[0], '<=', 1024, 'a file is shortened in small steps');
-is(sql($rows), $before, 'the rows that were moved are unchanged');
+is(sql($rows), $before, 'the rows are unchanged');
+is(sql('SELECT count(*) FROM pg_index WHERE indisclustered'), '0', 'no table is left marked for CLUSTER');
 is($worker->query_safe("SELECT queen.complete($delivery)"), 't', 'a receipt is still valid in the session that knew its row');
 is(sql(q{SELECT string_agg(message::text, '') FROM queen.dequeue('jobs', 10)}), '2345', 'jobs keep their order');
 is(sql(q{SELECT string_agg(message::text, '') FROM queen.dequeue('retries', 10)}), '12345', '... also those that are due at the same time');
-is(sql("SELECT count(payload) FROM queen.follow('log', after => '$position')"), '0', 'a follower does not get a moved message again');
+is(sql("SELECT count(payload), bool_or(missed) FROM queen.follow('log', after => '$position')"), '0|f', 'a follower notices nothing');
 is(sql(q{SELECT payload = bytes FROM queen.pop('log'), noise}), 't', 'the log delivers its message');
 is(sql('SELECT count(*) FROM queen.verify()'), '0', 'verify finds nothing');
 sql(q{SELECT bt_index_check(indexrelid, true) FROM pg_index WHERE indrelid IN ('queen.messages'::regclass, 'queen.log_segments'::regclass)});
 is(sql('SELECT ' . problems('bloat') . ', ' . problems('vacuum_starved')), '|', 'the problems have ended');
+
+sql(q{SELECT queen.push_bytes('old log', bytes, n::text) FROM noise, generate_series(1, 200) n;
+	SELECT queen.push_bytes('log', bytes) FROM noise; SELECT queen.drop_queue('old log')});
+wait_for_sql($node, 'SELECT ' . problems('bloat') . q{ ~ '^warning.*log_segments.*rows at its end'}, 'a log that cannot be truncated');
+SKIP:
+{
+	skip 'not available: pg_repack', 2 unless sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'pg_repack'});
+	my ($command) = sql('SELECT ' . problems('bloat')) =~ /run: (.*)/;
+	local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
+
+	set('queen.reclaim_space = off');
+	sql('CREATE EXTENSION pg_repack');
+	ok(run_log([ 'sh', '-c', $command ]), 'where rows keep a file from being truncated, the problem has a command');
+	shrinks('log_segments', '... which returns the space');
+}
 
 $worker->quit;
 $node->stop;

@@ -1,4 +1,4 @@
-# Returning space cancels no query of a standby, makes no caller wait for an open transaction, and moves no published row.
+# Returning space cancels no query of a standby, fails no dump, and makes no caller wait for an open transaction or a slow rewrite.
 # tier: long
 use strict;
 use warnings;
@@ -11,9 +11,10 @@ use Queen;
 use Test::More;
 
 # with pglz, jobs below 2 kB are not compressed, and so fill the table
-my $node = new_node('primary', streaming => 'logical', settings => "autovacuum = off\nautovacuum_naptime = 1\nshared_buffers = 64MB\ndefault_toast_compression = pglz\n"
+my $node = new_node('primary', streaming => 1, settings => "autovacuum = off\nautovacuum_naptime = 1\nshared_buffers = 64MB\ndefault_toast_compression = pglz\n"
 	  . "queen.maintain_interval = 1\nhot_standby_feedback = on\nwal_receiver_status_interval = 1\nmax_standby_streaming_delay = 0\n");
 my $standby = PostgreSQL::Test::Cluster->new('standby');
+my $compactor = q{pg_stat_activity WHERE backend_type = 'queen compactor'};
 my $is_small = q{SELECT pg_relation_size('queen.messages') < 2e6};
 
 sub sql { return $node->safe_psql('postgres', $_[0]) }
@@ -51,7 +52,7 @@ $node->wait_for_catchup($standby);
 my $report = background($standby);
 $report->query_safe('BEGIN; SELECT count(*) FROM queen.messages');
 is_kept('not shrunk automatically', 'nothing is shrunk beside a standby');
-like(sql(q{SELECT hint FROM queen.list_problems() WHERE code = 'bloat'}), qr/VACUUM \(TRUNCATE\) queen.messages/, '... and the problem has the command');
+like(sql(q{SELECT hint FROM queen.list_problems() WHERE code = 'bloat'}), qr/VACUUM \(TRUNCATE, INDEX_CLEANUP\) queen.messages/, '... and the problem has the command');
 $node->wait_for_catchup($standby);
 is($report->query_safe('SELECT count(*) FROM queen.messages; COMMIT'), '0', '... so its transactions go on');
 
@@ -72,13 +73,22 @@ is_kept('not shrunk automatically', 'nor is anything shrunk while a standby that
 sql(q{SELECT pg_drop_replication_slot('away')});
 wait_for_sql($node, $is_small, 'the truncation');
 
-bloat(q{SELECT queen.enqueue('last', '1')});
-sql('CREATE PUBLICATION jobs FOR TABLE queen.messages');
-is_kept('published', 'a published row is not moved');
+# The last rows keep the file from being truncated. With their statistics, the planner would rather read all of it.
+bloat(q{SELECT queen.enqueue('last', to_jsonb(n)) FROM generate_series(1, 5) n});
+sql(q{ANALYZE queen.messages;
+	CREATE FUNCTION slow(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql
+		AS $$BEGIN IF current_setting('seq_page_cost') = '0' THEN PERFORM pg_sleep(3600); END IF; RETURN n; END$$;
+	CREATE INDEX slow ON queen.messages (slow(priority))});
+is_kept('rows at its end', 'a rewrite that takes long is given up');
+reclaim('off');
+wait_for_sql($node, "SELECT count(*) = 0 FROM $compactor", 'the compactor to end');
+sql('DROP INDEX queen.slow');
 
-my $reader = background($node);
+# a restart forgets the attempts, after which the compactor would pause ever longer
+$node->restart;
+my ($reader, $dump) = map { background($node) } 1 .. 2;
 $reader->query_safe('BEGIN; LOCK queen.messages IN ACCESS SHARE MODE');
-sql('DROP PUBLICATION jobs');
+reclaim('on');
 my $waits = 0;
 wait_until(sub {
 	$waits += sql(q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND NOT granted});
@@ -86,14 +96,21 @@ wait_until(sub {
 }, 'the attempt to end');
 is($waits, 0, 'no request for a lock queues up behind an open transaction');
 
+my $pid = wait_until(sub { sql("SELECT pid FROM $compactor AND query ~ '^CLUSTER'") }, 'the next attempt');
+$dump->query_safe('SET application_name = pg_dump; BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+$reader->query_safe('COMMIT');
+wait_for_sql($node, "SELECT count(*) = 0 FROM $compactor AND pid = $pid AND query ~ '^CLUSTER'", 'its end');
+is(sql($is_small), 'f', 'no table is rewritten under a dump that has just begun');
+
 reclaim('off');
-# in this order, or a first truncation could leave too little to be worth another
 $node->stop('immediate');
-$reader->quit;
+$_->quit foreach $reader, $dump;
+$node->append_conf('postgresql.conf', 'log_min_messages = debug2');
 $node->start;
 reclaim('on');
 wait_for_sql($node, $is_small, 'the truncation');
 is(sql(q{SELECT message FROM queen.dequeue('last')}), '1', 'the space comes back after a crash, which resets the statistics');
+like(slurp_file($node->logfile), qr/"queen.messages" using index scan/, '... and callers do not wait while the empty pages are read');
 
 $node->stop;
 check_log($_) foreach $node, $standby;

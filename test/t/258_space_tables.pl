@@ -1,4 +1,4 @@
-# Thousands of timers, dead letters, finished jobs and segments are moved intact while their queues are in use.
+# The tables of jobs, timers, dead letters and finished jobs shrink while their queues are in use, and their rows stay intact.
 # tier: long
 use strict;
 use warnings;
@@ -12,7 +12,7 @@ use Test::More;
 
 my $node = new_node('space_tables', settings => "autovacuum = off\nautovacuum_naptime = 1d\nshared_buffers = 128MB\n"
 	  . "queen.maintain_interval = 1\nqueen.reclaim_space = off\nwal_receiver_status_interval = 1\n");
-my @tables = qw(messages log_segments log_timers dead_letters finished_jobs);
+my @tables = qw(messages log_timers dead_letters finished_jobs);
 
 sub sql { return $node->safe_psql('postgres', $_[0]) }
 sub set { sql(join('', map { "ALTER SYSTEM SET $_;" } @_) . 'SELECT pg_reload_conf()') }
@@ -26,7 +26,7 @@ sub fill
 
 	sql(qq{
 		SELECT queen.create_queue('$name jobs', 'work', '{"keep_finished": "1 day"}');
-		SELECT count(queen.push_bytes('$name log', bytes, n::text)), count(queen.schedule_bytes('$name log', n::text, bytes, now() + '1 day')) $each;
+		SELECT count(queen.schedule_bytes('$name log', n::text, bytes, now() + '1 day')) $each;
 		SELECT count(queen.enqueue_bytes('$name jobs', bytes)) $each, generate_series(1, 3);}
 		  . qq{
 		SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('$name jobs', 1000, '1 h');
@@ -35,9 +35,9 @@ sub fill
 
 sql(q{CREATE EXTENSION amcheck; CREATE TABLE noise AS SELECT string_agg(sha512(int4send(n)), '') AS bytes FROM generate_series(1, 26) n});
 fill('old', 12000);
-fill('new', 2000);
+fill('new', 1000);
 sql(q{SELECT queen.drop_queue('old jobs'), queen.drop_queue('old log'), queen.create_queue('light', 'work')});
-wait_for_sql($node, "SELECT count(*) = 2000 AND " . listed('bloat', $_) . " FROM queen.$_", "bloat of $_") foreach @tables;
+wait_for_sql($node, "SELECT count(*) = 1000 AND " . listed('bloat', $_) . " FROM queen.$_", "bloat of $_") foreach @tables;
 my $before = contents();
 
 my $load = load($node, '-c 3 -R 60', light => q{

@@ -62,14 +62,15 @@ sub dumped_segments
 sub await_compactor { in_time("SELECT count(*) = 1 FROM $compactor AND query ~ 'VACUUM'") }
 
 sql(q{CREATE TABLE noise AS SELECT string_agg(sha512(int4send(n)), '') AS bytes FROM generate_series(1, 26) n});
-backlog();
 ask('BEGIN; SELECT pg_current_xact_id()');
 sql(q{DO $$ BEGIN FOR n IN 1..300 LOOP PERFORM queen.push_bytes('log', bytes) FROM noise; COMMIT; END LOOP; END $$});
 my $at_push = position();
 ask('COMMIT');
 pass_time(5);
 my $later = position();
-sql(q{SELECT queen.push_bytes('log', bytes), queen.enqueue_bytes('jobs', '1'::bytea || bytes) FROM noise});
+sql(q{SELECT queen.push_bytes('log', bytes) FROM noise});
+backlog();
+sql(q{SELECT queen.enqueue_bytes('jobs', '1'::bytea || bytes) FROM noise});
 
 my $reader = drop_backlog();
 foreach my $signal ('cancel', 'terminate')
@@ -84,16 +85,19 @@ await_compactor();
 is(dumped_segments(), 301, 'a dump has all segments');
 $reader->quit;
 in_time($is_small);
-like(follow($later), qr/^1\|/, 'a follower gets only the new one of the moved messages');
+is(follow($later), '1|f', 'a follower keeps its position');
 is(sql(q{SELECT count(*) FROM queen.pop('log', max_messages => 1000)}), '301', 'a consumer gets all');
-is(follow($at_push), '1|t', 'a follower is told if a moved message may have been committing at its position');
+# as an erasure does
+sql(q{UPDATE queen.log_segments SET blob = blob WHERE base_offset = 0});
+wait_until(sub { sql('VACUUM queen.log_segments'); follow($at_push) eq '1|t' }, 'the old version to be pruned');
+pass('a follower is told if a rewritten message may have been committing at its position');
 in_time("SELECT count(*) = 0 FROM $compactor");
 fall_asleep();
 pass('the database falls asleep again');
 $session->quit;
 
 backlog();
-sql(q{SELECT queen.push_bytes('log', bytes), queen.enqueue_bytes('jobs', '2'::bytea || bytes) FROM noise});
+sql(q{SELECT queen.enqueue_bytes('jobs', '2'::bytea || bytes) FROM noise});
 $reader = drop_backlog();
 await_compactor();
 # in this order, or a first truncation could leave too little to be worth another
@@ -105,7 +109,7 @@ is(sql(q{SELECT string_agg(chr(get_byte(payload, 0)), '') FROM queen.dequeue('jo
 is(sql('SELECT count(*) FROM queen.verify()'), '0', 'verify finds nothing');
 
 backlog();
-sql(q{SELECT queen.push_bytes('log', bytes), queen.enqueue_bytes('jobs', '3'::bytea || bytes) FROM noise});
+sql(q{SELECT queen.enqueue_bytes('jobs', '3'::bytea || bytes) FROM noise});
 $reader = drop_backlog();
 await_compactor();
 $reader->query_safe('DROP EXTENSION queen; ROLLBACK');

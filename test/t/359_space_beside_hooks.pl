@@ -1,4 +1,4 @@
-# The compactor works beside pgaudit and event triggers, and moves no row that a change stream would take for a new one.
+# The compactor works beside pgaudit and event triggers, and repeats no row in a change stream.
 # tier: more
 use strict;
 use warnings;
@@ -38,13 +38,13 @@ sql(q{CREATE TABLE commands (tag text);
 	CREATE EVENT TRIGGER note ON ddl_command_start EXECUTE FUNCTION note()});
 sql(q{SELECT pg_create_logical_replication_slot('stream', 'test_decoding')});
 reclaim('on');
-wait_for_sql($node, "SELECT $is_small OR EXISTS (SELECT FROM queen.list_problems() WHERE code = 'bloat' AND detail ~ 'decoded')", 'an attempt');
-is(sql($invalid), 0, 'it is dropped beside an event trigger that writes');
+ok($node->poll_query_until('postgres', "SELECT $is_small"), 'the table shrinks' . ($has_pgaudit ? ' beside pgaudit' : ''));
+ok($node->poll_query_until('postgres', "SELECT ($invalid) = 0"), 'the index is dropped');
+is(sql('SELECT count(*) FROM commands'), 0, 'no event trigger has fired');
 sql(q{SELECT queen.dequeue_many('last', 5)});
 is(sql(q{SELECT count(*) FROM pg_logical_slot_get_changes('stream', NULL, NULL) WHERE data ~ '^table queen.messages: INSERT'}), 0,
 	'a change stream sees no job a second time');
 sql(q{SELECT pg_drop_replication_slot('stream')});
-ok($node->poll_query_until('postgres', "SELECT $is_small"), 'without the stream, the table shrinks' . ($has_pgaudit ? ' beside pgaudit' : ''));
 # the report of a success has the same context as an error
 unlike(slurp_file($node->logfile) =~ s/ was shrunk .*\n.*//gr, qr/reclaiming the space/, 'no attempt has failed');
 
