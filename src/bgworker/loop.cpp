@@ -13,6 +13,7 @@
 #include "server/settings.h"
 #include "server/tables/damage.h"
 #include "server/tables/relations.h"
+#include "server/transactions/caught_error.h"
 #include "upkeep/partition_watch.h"
 #include "workqueue/flows/fan_in.h"
 
@@ -132,7 +133,7 @@ recover(TaskResult *result)
 
 	HOLD_INTERRUPTS();
 	MemoryContextSwitchTo(loop.own);
-	error = CopyErrorData();
+	error = copy_caught_error();
 	result->sqlstate = error->sqlerrcode;
 	strlcpy(message, error->message != nullptr ? error->message : "", size);
 	message[clipped_length(message, (int) strlen(message), (int) size - 2)] = '\0';

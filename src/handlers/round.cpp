@@ -107,7 +107,7 @@ try_to_commit(const Round *round)
 	PG_CATCH();
 	{
 		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
+		error = copy_caught_error();
 		FlushErrorState();
 	}
 	PG_END_TRY();

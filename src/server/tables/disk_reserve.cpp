@@ -11,6 +11,7 @@
 #include "server/object_changes.h"
 #include "server/processes/agenda.h"
 #include "server/tables/wal_room.h"
+#include "server/transactions/caught_error.h"
 
 namespace queen
 {
@@ -223,8 +224,13 @@ extern "C"
 static void
 queen_disk_log(ErrorData *error)
 {
-	if (error->elevel == FATAL && error->saved_errno == ENOSPC && DatabasePath != nullptr)
-		disk_reserve_rescue();
+	if (error->elevel == FATAL && error_is_disk_full(error) && DatabasePath != nullptr)
+	{
+		/* without measuring, since statvfs does not show every quota */
+		const ReserveFile file;
+
+		(void) file.shrink_to(file.size - piece);
+	}
 	if (next_log_hook != nullptr)
 		next_log_hook(error);
 }

@@ -4,7 +4,7 @@
 #ifndef QUEEN_SERVER_TRANSACTIONS_SUBTRANSACTION_H
 #define QUEEN_SERVER_TRANSACTIONS_SUBTRANSACTION_H
 
-#include "server/pg.h"
+#include "server/transactions/caught_error.h"
 
 namespace queen
 {
@@ -28,7 +28,7 @@ try_in_subtransaction(Fn fn)
 	PG_CATCH();
 	{
 		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
+		error = copy_caught_error();
 		FlushErrorState();
 		RollbackAndReleaseCurrentSubTransaction();
 	}
