@@ -17,13 +17,14 @@ COMMENT ON FUNCTION queen_internal.verify_mend_rule(uuid, text, text) IS 'Part o
 CREATE FUNCTION queen.verify_pages(options jsonb DEFAULT NULL, OUT table_name text, OUT relation text, OUT block bigint, OUT error text, OUT repair text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_pages';
 COMMENT ON FUNCTION queen.verify_pages(jsonb) IS
-'Returns the pages of the tables and their indexes that cannot be read, up to 100 of each, and the commands that repair them. The rows of such a page are lost.';
+'Returns the pages of the tables and their indexes that cannot be read, up to 100 of each, and a statement that repairs each, if there is one. A table''s repair discards the rows of such pages. If the caller may run amcheck, it also returns the indexes that fail its check, without a block.';
 
 CREATE FUNCTION queen.verify(repair boolean DEFAULT false, OUT item text, OUT object text, OUT problem text, OUT repaired boolean)
 RETURNS SETOF record LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 #variable_conflict use_column
 BEGIN
-RETURN QUERY SELECT 'page', format('block %s of %s', p.block, p.relation), format('cannot be read (%s). To repair it, run: %s', p.error, p.repair), false
+RETURN QUERY SELECT 'page', concat('block ' || p.block || ' of ', p.relation),
+		format('cannot be read (%s). %s', p.error, coalesce('To repair it, run: ' || p.repair, 'Check the storage, or restore a backup.')), false
 	FROM queen.verify_pages() p;
 -- even planning the other checks could read such a page
 IF FOUND THEN
