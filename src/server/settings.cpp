@@ -73,36 +73,17 @@ constinit bool preloaded = false;
 bool
 parse_tenant(const char *in, pg_uuid_t *out)
 {
-	int digits = 0;
+	char digits[2 * UUID_LEN];
+	Size count = 0;
 
 	if (strlen(in) != 36)
 		return false;
 	for (int i = 0; i < 36; i++)
-	{
-		char c = in[i];
-		int value;
-
-		if (i == 8 || i == 13 || i == 18 || i == 23)
-		{
-			if (c != '-')
-				return false;
-			continue;
-		}
-		if (c >= '0' && c <= '9')
-			value = c - '0';
-		else if (c >= 'a' && c <= 'f')
-			value = c - 'a' + 10;
-		else if (c >= 'A' && c <= 'F')
-			value = c - 'A' + 10;
-		else
+		if (i == 8 || i == 13 || i == 18 || i == 23 ? in[i] != '-' : !isxdigit((unsigned char) in[i]))
 			return false;
-		if (digits % 2 == 0)
-			out->data[digits / 2] = (unsigned char) (value << 4);
-		else
-			out->data[digits / 2] |= (unsigned char) value;
-		digits++;
-	}
-	return true;
+		else if (in[i] != '-')
+			digits[count++] = in[i];
+	return hex_decode(digits, count, (char *) out->data) == UUID_LEN;
 }
 
 extern "C"
