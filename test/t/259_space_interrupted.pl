@@ -88,7 +88,7 @@ in_time($is_small);
 is(follow($later), '1|f', 'a follower keeps its position');
 is(sql(q{SELECT count(*) FROM queen.pop('log', max_messages => 1000)}), '301', 'a consumer gets all');
 # as an erasure does
-sql(q{UPDATE queen.log_segments SET blob = blob WHERE base_offset = 0});
+sql(q{UPDATE queen.log_segments SET blob = blob WHERE base_offset = 299});
 wait_until(sub { sql('VACUUM queen.log_segments'); follow($at_push) eq '1|t' }, 'the old version to be pruned');
 pass('a follower is told if a rewritten message may have been committing at its position');
 in_time("SELECT count(*) = 0 FROM $compactor");

@@ -40,7 +40,7 @@ void moment_forget_ids(Moment *moment, const Moment *now);
 /* Make sure that no crash undoes the committed segment in the slot. Writes only if its commit was asynchronous. */
 void flush_commit_of(TupleTableSlot *slot);
 
-/* A follower that has not called for so long is told about a doubt. The compactor moves only older segments. */
+/* A follower that has not called for so long is told about a doubt. */
 inline constexpr int64 follower_absence = 30 * USECS_PER_SEC;
 
 /*
