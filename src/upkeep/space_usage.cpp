@@ -196,7 +196,8 @@ cluster_commands(Oid table)
 
 	table_close(heap, NoLock);
 	if (key == nullptr)
-		elog(ERROR, "table %s has no primary key", relation_name(table));
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("table %s has no primary key", relation_name(table))));
 	/* the mark would make a later CLUSTER of the whole database lock this table */
 	return psprintf("CLUSTER %1$s USING %2$s; ALTER TABLE %1$s SET WITHOUT CLUSTER", relation_name(table),
 					quote_identifier(key));
