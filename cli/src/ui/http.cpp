@@ -78,6 +78,7 @@ struct Client
 		is_done = true;
 	}
 
+	const Clock::time_point accepted = Clock::now();
 	int socket = -1;
 	std::string target;
 	OptionalText body; /* once it is asked for */
@@ -311,6 +312,7 @@ on_request(void *answer, MHD_Connection *connection, const char *, const char *m
 	{
 		client.body.emplace();
 		client.expect_within(body_time);
+		client.awaited_since = client.accepted; /* its head has taken time too */
 		return MHD_YES;
 	}
 	catch (const std::exception &error)
