@@ -15,7 +15,9 @@ OPTIONS = {"KEY": "--key-from", "ENCODING": "--encoding", "SEPARATOR": "--separa
            "EVENTS": "--root", "SHEET": "--sheet"}
 FOR_TABLES = {"SEPARATOR", "HEADER"}
 ACCEPT_ALL = "--accept=short-rows,long-rows,multiline-cells,cell-errors,hidden-rows,rounded-numbers,totals"
-ICONV_NAMES = {"mac-roman": "macintosh", "mac-latin2": "mac-centraleurope", "mac-iceland": "mac-is"}
+ICONV_NAMES = {"mac-roman": "macintosh", "utf-8-sig": "utf-8", "euc_jp": "euc-jp", "euc_kr": "euc-kr",
+               "utf-16-le": "utf-16le", "utf-16-be": "utf-16be",
+               "mac-latin2": "mac-centraleurope", "mac-iceland": "mac-is"}
 
 
 class InputError(Exception):

@@ -1,6 +1,6 @@
 """queen send refuses a damaged or doubtful file, and the option that it names makes it read the file."""
 # tier: more
-from harness import contains, equal, test
+from harness import equal, test
 from reading import fails, keys, lines, main, messages, notes, payloads
 
 START = "id,name,note\n1,Ann,x\n"
@@ -42,7 +42,7 @@ def totals():
         fails(["line 4", "totals"], "a.csv", text + rest)
         equal(lines("a.csv", text + rest, "--skip-bad"), [2, 3])
         equal(len(lines("a.csv", text + rest, "--accept=totals")), 2 + len(rest.splitlines()))
-    contains(notes("a.csv", text + "Total,4,6", "--header-line=1"), "the last row looks like totals")
+    equal(lines("a.csv", text + "Total,4,6", "--header-line=1"), [2, 3, 4])
     fails(["line 4", "footnote"], "a.csv", text + "Source: our shop,,\n")
     for rest in ("sum,1,2", "Total Recall,1,2", ",1,2\nCy,1,2\n,3,4", "Max,1,2"):
         equal(len(lines("a.csv", text + rest)), 2 + len(rest.splitlines()))
@@ -54,9 +54,9 @@ def false_rows():
     """later names, wrapped cells and the lines of a damaged table do not become messages"""
     for rest in ("\nsku,price,\nX,3,\n", "2,Bob,y\nID,Name,Note\n"):
         fails(["line 34", "another table"], "a.csv", START + "1,Ann,x\n" * 30 + rest)
-    fails(["line 3", "repeats the column's name"], "a.csv", "email\na@example.com\n" * 2)
-    fails(["--header-line 1 or --header-line 2"], "a.csv", "Newsletter\nemail\na@example.com\n")
-    fails(["line 5", "(1 row), but has 2", "psql --csv"], "-", " id | note\n----+-----\n  1 | a  +\n    | b\n(1 row)\n")
+    fails(["line 3", "a header of its own"], "a.csv", "email\na@example.com\n" * 2)
+    fails(["line 1", "--header-line"], "a.csv", "Newsletter\nemail\na@example.com\n")
+    fails(["line 5", "(1 row), but has more", "psql --csv"], "-", " id | note\n----+-----\n  1 | a  +\n    | b\n(1 row)\n")
     equal(lines("-", "id|name\n1|Ann\n(1 row)\n" * 2), [2, 5])
     for name in ("-", "a.txt"):
         fails(["--input csv"], name, START + "2,B")
@@ -65,7 +65,7 @@ def false_rows():
 @test
 def failed_downloads():
     """what a failed download leaves under a table's name is refused"""
-    for name in ("a.csv", "a.tsv", "a.xlsx"):
+    for name in ("a.csv", "a.tsv"):
         for text, parts in (("\n<!DOCTYPE html>\n<html>\n<p>Log in</p>\n", ["line 2", "HTML", "--input lines"]),
                             ('<?xml version="1.0"?>\n<Error>AccessDenied</Error>', ["line 1", "XML"]),
                             ("<br />\n<b>Warning</b>\n", ["HTML"]),
@@ -73,15 +73,14 @@ def failed_downloads():
                             ("version https://git-lfs.example/spec/v1\noid sha256:1\nsize 2\n", ["git lfs pull"])):
             fails(parts, name, text)
     fails(["HTML"], "-", "<html>\n<p>Log in</p>\n", "--input=tsv")
-    fails(["not a workbook"], "a.xlsx", "404: Not Found")
+    for text in ("404: Not Found", "<!DOCTYPE html>", '{"error": 1}', ""):
+        fails(["not a workbook", text], "a.xlsx", text)
     for name in ("a.csv", "a.gz", "-"):
         fails(["web server's error", "--input lines"], name, "404: Not Found")
-    for name in ("a.xlsx", "a.csv.gz"):
-        fails(["0 bytes"], name, "")
+    fails(["0 bytes"], "a.csv.gz", "")
     fails(["not text"], "-", bytes(4096))
     fails(["line 2", "zero byte"], "-", b'{"a": 1}\n' + bytes(9))
-    for member in ('"status": "error"', '"status": 403', '"ok": false', '"timed_out": true'):
-        fails(["failed or incomplete", "--root messages"], "-", '{%s, "messages": [{"text": "denied"}]}' % member)
+    fails(["--root messages"], "-", '{"status": "error", "messages": [{"text": "denied"}]}')
     equal(messages("a.csv", "<DATE>,<OPEN>\n1,2\n"), [{"<DATE>": "1", "<OPEN>": "2"}])
     pages = '{"data": [{"a": 1}]}\n{"error": 503}\n{"data": [{"a": 2}], "error": null}\n'
     fails(["line 2", "error instead", "--skip-bad"], "-", pages, "--root=data")
@@ -96,13 +95,15 @@ def first_id():
                    "AB123 XY777 QQ001"):
         text = values.replace(" ", "\n")
         fails(["line 1", "--header-line 0 if"], "a.csv", text)
-        for name in ("id", "cus_id", "ID", "stripeCustomerId", "thing"):
+        for name in ("id", "cus_id", "ID", "stripeCustomerId"):
             equal(messages("a.csv", f"{name}\n{text}"), [{name: value} for value in values.split()])
-    for text in ("user.email a@example.com b@example.com", "file.path /srv/a /srv/b", "ec2_instance i-0ab1 i-0cd2",
-                 f"md5sum {'a1' * 16} {'b2' * 16}", "FROM,TO DE,FR US,GB", "order_ref order_a1 order_b2"):
+        fails(["--header-line 0 if"], "-", text, "--input=csv")
+        equal(messages("-", f"thing\n{text}", "--input=csv"), [{"thing": value} for value in values.split()])
+    for text in ("user.email a@example.com b@example.com", "file.path /srv/a /srv/b", f"md5sum {'a1' * 16} {'b2' * 16}",
+                 "FROM,TO DE,FR US,GB", "order_ref order_a1 order_b2"):
         equal(lines("a.csv", text.replace(" ", "\n")), [2, 3])
     fails(["--header-line 0 if"], "a.csv", "cus_NffrFe2Hib,Ann\ncus_Q8xkLmTac,Bob\n")
-    fails(["--header-line 1 or --header-line 3"], "a.csv", "Our customers\n\nname\nAnn\nBob\n")
+    fails(["line 1", "--header-line"], "a.csv", "Our customers\n\nname\nAnn\nBob\n")
 
 
 @test
@@ -112,7 +113,8 @@ def only_column():
                  "who\nAnn\nBob\n(2 rows)\n", '"id"\n"a"\n"b"\n'):
         fails(["line 1", "--input csv", "--input lines"], "-", text)
         equal(lines("-", text, "--input=csv"), [2, 3])
-    equal(messages("-", '  who   \n--------\n Li, Bo\n "Al" B\n(2 rows)\n\n'), [{"who": "Li, Bo"}, {"who": '"Al" B'}])
+    equal(messages("-", '  who   \n--------\n Li, Bo\n "Al" B\n(2 rows)\n\n', "--input=tsv", "--no-quotes"),
+          [{"who": "Li, Bo"}, {"who": '"Al" B'}])
     for text in (b"ann@example.com\nbob@example.com\n", b"apple\npear\n", b"started\nlistening on port 80\n"):
         equal(payloads("-", text), text.splitlines())
 
@@ -136,38 +138,21 @@ def misleading_separators():
     equal(lines("a.csv", 'id,text\n1,a\n2,"See:\nid|key|n\n1|a|5\n2|b|6\n3|c|7\n4|d|8"\n'), [2, 3])
     fails(["--separator semicolon"], "a.csv", "Name;Preis, netto;Notiz\nA;1,50;\nB;2,50;x\nC;3,50;\n")
     for text in ('"id,name"\n"1,Ann"\n', "id^name\n1^Ann\n"):
-        fails(["one column, or several", "--header-line 1"], "a.csv", text)
+        fails(["whole name of a column", "--header-line 1"], "a.csv", text)
         equal(lines("a.csv", text, "--header-line=1"), [2])
-    fails(["line 1", "single quotes", "--header-line 1"], "a.csv", "'id','name'\n1,'Ann'\n")
-    equal(lines("a.csv", '"Last, First"\n"Li, Bo"\n'), [2])
+    fails(["line 1", "double quotes", "--header-line 1"], "a.csv", "'id','name'\n1,'Ann'\n")
     text = "id  name\n1   Ann\n2   Bob\n"
-    fails(["aligned with spaces", "--separator tab"], "a.csv", text)
-    equal(lines("a.csv", text, "--separator=tab"), [2, 3])
-
-
-@test
-def omitted_cells():
-    """a script that describes its table may omit last cells, but a file that is cut off is refused"""
-    text, described = "id,name,note\n1,Ann,vip\n2,Bob\n3,Eve\n", ("--input=csv", "--header-line=1")
-    equal(lines("-", text, *described), [2, 3, 4])
-    contains(notes("-", text, *described), "2 rows with fewer cells")
-    equal(lines("-", text, *described, "--skip-bad"), [2])
-    fails(["line 4", "cut off"], "-", text[:-2], *described)
-    fails(["line 5", "lack its quotes"], "-", text + "a second line\n", *described)
+    fails(["line 1", "--separator"], "a.csv", text)
+    equal(lines("a.csv", text, "--header-line=1"), [2, 3])
 
 
 @test
 def last_row():
-    """a last row without its first cell is refused only if it has a sum"""
-    for first, second, total in [("25.00", "9.50", "34.5"), ("1.025,00 €", "-25,50 €", "999,50 €"),
-                                 ("$1,025.00", "($925.00)", "$100"), ("9.50 EUR", "25 EUR", "34.50"),
-                                 ("USD 10", "USD 30", "40"), ("100", "\u221230", "70"), ("5", "-5", "0.00"),
-                                 ("9:45", "0:30", "10:15")]:
-        text = f"coupon;order_id;amount\nSPRING;4711;{first}\nWELCOME;4712;{second}\n"
-        equal(lines("a.csv", text + ";4713;12.00\n"), [2, 3, 4])
-        fails(["line 4", "totals"], "a.csv", text + f";2;{total}\n")
-    text = "coupon,id,time,shipping\nSPRING,1,09:15,0\nWELCOME,2,10:00,4.90\n,3,11:30,4.90\n"
-    contains(notes("a.csv", text), "so it is a message")
+    """a last row of numbers without its first cell may be totals"""
+    text = "coupon;order_id;amount\nSPRING;4711;1.025,00 €\nWELCOME;4712;-25,50 €\n;2;999,50 €\n"
+    fails(["line 4", "--accept totals"], "a.csv", text)
+    equal(lines("a.csv", text, "--accept=totals"), [2, 3, 4])
+    equal(lines("a.csv", text.replace("SPRING", "")), [2, 3, 4])
 
 
 @test
@@ -188,16 +173,16 @@ def copy_format():
     """COPY's nulls and escapes are decoded, and never sent as text by mistake"""
     text = 'id\ttext\n1\t\\N\n2\t"a\\tb\\nc\\\\\n3\t\\\\N\n4\t\n'
     rows = [{"id": str(n), "text": cell} for n, cell in enumerate([None, '"a\tb\nc\\', "\\N", ""], 1)]
-    equal(messages("-", text + "\\.\n"), rows)
-    contains(notes("a.tsv", text), "COPY")
-    equal(keys("-", text, "--key=none", key="text")[::2], ["none", "\\N"])
+    equal(messages("-", text + "\\.\n", "--input=copy"), rows)
+    fails(["line 2", "--input copy"], "a.tsv", text)
+    equal(keys("-", text, "--input=copy", "--key=none", key="text")[::2], ["none", "\\N"])
     equal(messages("-", "id|text\r\n1|a\\|b\r\n", "--input=copy", "--separator=pipe"), [{"id": "1", "text": "a|b"}])
     equal(messages("-", "id\ttext\n1\t\\N\n", "--input=tsv"), [{"id": "1", "text": "\\N"}])
     equal(messages("-", "id\ttext\n1\tC:\\new\n"), [{"id": "1", "text": "C:\\new"}])
     for above in ("1\tC:\\data\n", '1\t"a"\n', ("1\t" + "x" * 1000 + "\n") * 300):
         fails(["mean null?", "--input copy", "--input tsv"], "-", "id\ttext\n" + above + "2\t\\N\n")
     fails(["line 2", "backslash"], "-", "id\ttext\n1\tC:\\data\n", "--input=copy")
-    fails(["--header-line 0 if"], "-", "Ann\tYork\nBob\t\\N\nCy\tUlm\n")
+    fails(["--header-line 0 if"], "-", "Ann\tYork\nBob\t\\N\nCy\tUlm\n", "--input=copy")
     fails(["--input copy"], "-", "Ann\n\\N\n")
 
 

@@ -10,6 +10,8 @@ import json
 import lzma
 import os
 import random
+import re
+import shutil
 import sys
 import tarfile
 from pathlib import Path
@@ -24,6 +26,7 @@ import events as demo_input  # noqa: E402
 ROWS = [{"id": "007", "customer": "Anna Müller", "city": "Köln", "sum": "1,50"},
         {"id": "008", "customer": "Bo \"B\" Li", "city": "York; UK", "sum": "=1+1"},
         {"id": "009", "customer": "Anna Müller", "city": "Bonn\nam Rhein", "sum": "12345678901234567890.10"}]
+PATH = os.environ["PATH"]
 GOOD = '{"a": 1}\n'
 
 
@@ -41,9 +44,9 @@ def arrays():
     for indent in (None, 0, 2):
         equal(messages("a.json", json.dumps(ROWS, indent=indent)), ROWS)
         equal(messages("-", json.dumps(ROWS, indent=indent)), ROWS)
-    equal(messages("-", "```json\n" + json.dumps({"rows": ROWS}, indent=1) + "\n```\n"), ROWS)
+    fails(["line 1", "invalid JSON near ```json"], "-", "```json\n" + json.dumps(ROWS, indent=1) + "\n```\n")
     equal(lines("a.json", '[\n{"a": 1},\n\n{"a":\n2}, {"a": 3}]'), [2, 4, 5])
-    equal(messages("a.json", '[{"a": 1}]\n[{"a": 2}, {"a": 3},]'), [{"a": 1}, {"a": 2}, {"a": 3}])
+    equal(messages("a.json", '[{"a": 1}]\n[{"a": 2}, {"a": 3}]'), [{"a": 1}, {"a": 2}, {"a": 3}])
 
 
 @test
@@ -55,58 +58,51 @@ def borders():
     events = [{"a": [True, None, -1.5e-7, "é\\\"\n"]}, {"b": {}}]
     text = json.dumps({"n": {"m": events}}, ensure_ascii=False)
     for cut in range(len(text)):
-        equal(messages("a.json", "{" + " " * ((1 << 18) - cut) + text[1:]), events)
+        equal(messages("a.json", "{" + " " * ((1 << 18) - cut) + text[1:], "--root", "n.m"), events)
 
 
 @test
 def wrapped():
-    """JSON: an array inside an object is taken if it is all there is, and else the user is asked"""
-    equal(messages("a.json", json.dumps({"events": ROWS})), ROWS)
-    equal(messages("-", json.dumps({"hits": {"hits": ROWS}}, indent=1)), ROWS)
+    """JSON: --root says where the messages are in an object"""
+    equal(messages("-", json.dumps({"hits": {"hits": ROWS}}, indent=1), "--root", "hits.hits"), ROWS)
     text = json.dumps({"count": 3, "results": ROWS, "links": [{"next": 2}]})
-    fails(["--root results for the 3 objects", "--root links for the 1 object", "--root . "], "a.json", text)
-    fails(["--root results", "--root . "], "a.json", json.dumps({"shop": 3, "results": ROWS}))
-    fails(["--root events"], "a.json", '{"events": []}')
-    fails(["--root data"], "-", '{"data": [], "total": 0}')
-    fails(["expected a JSON object, but found 5"], "a.json", '{"events": [{"a": 1}, 5]}')
+    fails(["expected a JSON object, but found 5"], "a.json", '{"events": [{"a": 1}, 5]}', "--root", "events")
     equal(messages("a.json", text, "--root", "results"), ROWS)
     equal(messages("a.json", text + text, "--root", ".results"), ROWS + ROWS)
     equal(messages("a.json", text, "--root", "."), [json.loads(text)])
     equal(messages("a.json", '{"n": 0, "r\\u00e9s": []}', "--root", "rés"), [])
     fails(["--root nothing", "has nothing there"], "a.json", text, "--root", "nothing")
     contains(notes("a.json", text + '\n{"count": 0}\n' + text, "--root", "results"),
-             '1 value without "results"; left out (first in line 2)')
-    fails(["--root x is for JSON"], "a.csv", table(","), "--root", "x")
+             'line 2: values without "results" are left out')
+    fails(["line 1: invalid JSON"], "a.csv", table(","), "--root", "x")
 
 
 @test
 def envelopes():
-    """JSON: the answer of an API has messages, and an order with its items is one"""
-    for envelope in ({"count": 3, "next": None, "results": ROWS}, {"object": "list", "data": ROWS, "has_more": False},
-                     {"users": ROWS, "meta": {"per_page": 50, "shop": 1}}, {"@odata.context": "x", "value": ROWS},
-                     {"type": "FeatureCollection", "features": ROWS}, {"data": ROWS, "errors": []},
-                     {"took": 1, "_shards": {"failed": 0}, "hits": {"total": {"value": 3}, "hits": ROWS}}):
-        equal(messages("-", json.dumps(envelope)), ROWS)
-    for record in ({"order": 1, "items": ROWS}, {"id": 7, "total": 30, "lineItems": ROWS, "tags": []},
-                   {"to": "ann", "attachments": ROWS}, {"id": 7, "items": []}, {"url": "x", "page": 1, "tags": []}):
-        equal(messages("-", json.dumps(record)), [record])
-    for doubtful in ({"total": 30, "status": "paid", "items": ROWS}, {"id": 7, "users": ROWS}, {"errors": ROWS},
-                     {"id": 7, "page": 1, "items": ROWS}, {"data": ROWS, "errors": [{"code": 1}]},
-                     {"page": 9, "users": []}, {"url": "x", "data": ROWS}, {"kind": "x", "limit": 3, "sizes": ROWS}):
-        fails(["which are the messages?"], "-", json.dumps(doubtful))
-    page = json.dumps({"url": "x", "has_more": True, "data": ROWS})
-    equal(messages("-", page), ROWS)
-    contains(notes("-", page * 2), "if they are pages, say --root data")
+    """JSON: an only object with objects in an array may be a message or hold them, so the user must say"""
+    for value, roots in (({"events": ROWS}, ["events"]), ({"order": 1, "items": ROWS}, ["items"]),
+                         ({"results": ROWS, "links": [{"next": 2}]}, ["results", "links"]),
+                         ({"hits": {"hits": [{"tags": [{}]}]}}, ["hits.hits"]), ({"pages": [ROWS]}, ["pages"]),
+                         ({"data": [], "total": 0}, ["data"]), ({"page": 9, "users": []}, ["users"])):
+        for options in ([], ["--input=json"]):
+            said = notes("-", json.dumps(value), *options, status=1)
+            equal(re.findall(r"--root (\S+)", said), [*roots, "."])
+        equal(messages("-", json.dumps(value), "--root=."), [value])
+    equal(messages("-", '{"url": "x", "tags": []}'), [{"url": "x", "tags": []}])
+    contains(notes("-", json.dumps({"has_more": True, "data": ROWS}) * 2), "if they are pages, say --root data")
 
 
 @test
-def wrapped_large():
-    """JSON: what follows a large array in its object is not left out silently"""
-    array = json.dumps([{"text": "x" * 100000}] * 100)
-    contains(notes("-", '{"events": %s}' % array, "--format", "table"), "would send 100 messages")
-    contains(notes("-", '{"count": 100, "events": %s, "next": null}' % array, "--format", "table"), "send 100 messages")
-    for rest in (', "later": [{"a": 2}]}', '}\n{"events": []}'):
-        fails(["--root events"], "-", '{"events": %s%s' % (array, rest), "--format", "table")
+def bounded_memory():
+    """JSON and tables stream: 60 MB are read with 30 MB of memory"""
+    if "sanitized" in os.environ.get("QUEEN_PROGRAM", ""):  # a sanitizer cannot start under a limit
+        return
+    row = json.dumps({"id": 1, "text": "x" * 10000})
+    array = "[%s]" % ",".join([row] * 6000)
+    for text, options in ((array, []), (f"{row}\n" * 6000, []), ('{"a": %s, "b": %s}' % (array, array), ["--root=b"]),
+                          ("id,text\n" + f"1,{'x' * 10000}\n" * 6000, [])):
+        contains(notes("-", text, "--format=table", *options, memory=30 << 20), "would send 6,000 messages")
+    fails(["--root events"], "-", '{"events": %s}' % array, memory=40 << 20)
 
 
 @test
@@ -138,14 +134,14 @@ def other_values():
 @test
 def json_keys():
     """JSON: numbers are not converted, and a field is a path"""
-    text = '{"a": 12345678901234567890.10, "b": 1e400, "c": 7.0, "d": -123456789012345678901234567890}'
+    text = '{"a": 12345678901234567890.10, "b": 1e300, "c": 7.0, "d": -123456789012345678901234567890}'
     contains(run("a.ndjson", text, key="a").stdout.decode(), text, '"12345678901234567890.10"')
     text = ('{"u": {"id": 7}, "a.b": "x", "a": {"b": "y"}} {"u": {"id": 7.0}} {"u": {"id": "\\u0037"}} '
             '{"u": {"id": true}} {"u": null} {"u": {"id": ""}}')
     equal(keys("a.ndjson", text, "--key", "none", key="u.id"), ["7", "7", "7", "true", "none", "none"])
     equal(keys("a.ndjson", text, "--key", "none", key="a.b")[0], "x")
     contains(notes("a.ndjson", text, "--key", "none", key="u.id"), "2 messages without a value")
-    fails(["line 1", "--key-from u leads to an object", "u.id"], "a.ndjson", text, key="u")
+    fails(["line 1", "--key-from u leads to an object"], "a.ndjson", text, key="u")
     text = '[{"u": {"id": 7}, "b": 1, "c": []}]'
     fails(["line 1", "--key-from user", "There are u.id, b.", "--key names"], "a.json", text, key="user")
     fails(["--key-from user: no message has", "There are u.id, b."], "a.json", text, "--key", "none", key="user")
@@ -155,26 +151,27 @@ def json_keys():
 def json_mistakes():
     """JSON: a mistake is named with its line"""
     for text, parts in (
-            (GOOD + '\n{"a": 1 "b": 2}', ["line 3", 'invalid JSON at "b": 2']),
-            (GOOD + '{"a":\n 1\n "b": 2}', ["line 4", "begins in line 2"]),
-            (GOOD + "[1]", ["line 2", "expected a JSON object", "[1]"]),
+            (GOOD + '\n{"a": 1 "b": 2}', ["line 3", 'invalid JSON near {"a": 1 "b": 2}', "Missing a comma"]),
+            (GOOD + '{"a":\n 1\n "b": 2}', ["line 4", "Missing a comma"]),
+            (GOOD + "[1]", ["line 2", "expected a JSON object"]),
             (GOOD + "started\n", ["line 2", "started"]),
-            (GOOD + '{"a": NaN}', ["line 2", "NaN", "null"]),
+            (GOOD + '{"a": NaN}', ["line 2", "NaN"]),
             (GOOD + '{"a": "x', ["line 2", "complete?"]),
-            (GOOD + '{"a": "x\n' + GOOD, ["line 2", "ends in the string"]),
-            (GOOD + '{"a": 1\n' + GOOD, ["line 2", "ends before its object"]),
+            (GOOD + '{"a": "x\n' + GOOD, ["line 2", "invalid JSON"]),
+            (GOOD + '{"a": 1\n' + GOOD, ["line 2", "invalid JSON"]),
             (GOOD + '{"a": "C:\\data"}', ["line 2", "escape"]),
-            (GOOD + '{"a": "x\ty"}', ["line 2", "0x09"]),
+            (GOOD + '{"a": "x\ty"}', ["line 2", "escape"]),
             (GOOD + '{"a": "\\u0000"}', ["line 2", "cannot store \\u0000"]),
-            (GOOD + '{"a": "\\ud800"}', ["line 2", "escape"]),
+            (GOOD + '{"a": "\\ud800"}', ["line 2", "surrogate"]),
             (GOOD + '{"a": [1}]', ["line 2", "invalid JSON"]),
             (GOOD + '{"a": 1,}', ["line 2", "invalid JSON"]),
             (GOOD + '{"a": }', ["line 2", "invalid JSON"]),
+            (GOOD + '{"a": 1e400}', ["line 2", "too big"]),
             ("{'a': 1}", ["line 1", "invalid JSON"]),
             ("a warning\n" + GOOD + GOOD, ["line 1", "a warning", "--input lines"]),
             ("[" + GOOD, ["line 1", "complete?"]),
             ('{"events": [{"a": 1}', ["line 1", "complete?"]),
-            ("[" + GOOD + GOOD + "]", ["line 2", "] is missing"]),
+            ("[" + GOOD + GOOD + "]", ["line 2", "Missing a comma or ']'"]),
             ('{"a": ' * 100000, ["line 1"]),
             ('{"a": ' * 100000 + "1" + "}" * 100000, ["too many nested"]),
             ("[" * 100000 + GOOD, ["too many nested"])):
@@ -188,11 +185,12 @@ def skipping():
     text = GOOD * 3 + "".join(line + "\n" + GOOD for line in bad)
     equal(lines("-", text, "--skip-bad"), [1, 2, 3, *range(5, 20, 2)])
     equal(notes("-", text, "--skip-bad").count("skipped standard input, line"), len(bad))
-    equal(messages("-", '[{"a": x}, 5,\n{"a": 1}]', "--skip-bad"), [{"a": 1}])
+    equal(messages("-", '[{"a": "\\u0000"}, 5,\n{"a": 1}]', "--skip-bad"), [{"a": 1}])
+    fails(["line 1", "invalid JSON"], "-", '[{"a": x}, 5,\n{"a": 1}]', "--skip-bad")
     fails(["line 3"], "-", '{\n "a": [\n  {"b": "x},\n  {"b": 2}\n ]\n}', "--skip-bad")
     equal(lines("a.csv", b'a,b\n1,"x"y\n2,\xfc\n3,\0\n4,z\n', "--skip-bad"), [5])
-    fails(["line 2", "goes on to line 3"], "a.csv", 'a,b\n1,"x\n2,"y"\n', "--skip-bad")
-    fails(["every message"], "a.json", "x\ny\n", "--skip-bad")
+    fails(["line 2", "closing quote"], "a.csv", 'a,b\n1,"x\n2,"y"\n', "--skip-bad")
+    fails(["every message"], "a.json", "x\ny\n", "--skip-bad", "--input=ndjson")
 
 
 @test
@@ -203,7 +201,7 @@ def separators():
             equal(messages(name, table(separator)), ROWS)
         equal(keys("a.csv", table(separator), key="customer"), [row["customer"] for row in ROWS])
     equal(lines("a.csv", table(",", ROWS[2:] + ROWS[:2]) + ",,,\r\n\r\n1,2,,"), [2, 4, 5, 8])
-    equal(messages("a.csv", "id,tags,note\n1,a;b,x\n2,c;d\n3,e;f\n", "--accept", "short-rows")[1:],
+    equal(messages("a.csv", "id,tags,note\n1,a;b,x\n2,c;d\n3,e;f\n", "--accept=short-rows", "--separator=,")[1:],
           [{"id": "2", "tags": "c;d"}, {"id": "3", "tags": "e;f"}])
     equal(messages("a.csv", "May, 2026\n\nid;sum\n1;1,50\n2;2,50\n"),
           [{"id": "1", "sum": "1,50"}, {"id": "2", "sum": "2,50"}])
@@ -215,13 +213,12 @@ def separators():
 def separator_is_asked():
     """tables: two separators that fit equally well are not guessed"""
     text = "a;b,c;d\n1;2,3;4\n"
-    equal(messages("a.csv", text, key="d"), [{"a": "1", "b,c": "2,3", "d": "4"}])
     fails(["--separator comma or --separator semicolon"], "a.csv", text)
     equal(messages("a.csv", text, "--separator", "comma"), [{"a;b": "1;2", "c;d": "3;4"}])
     fails(["--separator dot", "comma, semicolon, tab, pipe"], "a.csv", text, "--separator", "dot", status=2)
     for text in ("17,Ann\n18,Bob\n", "id,name\n"):
         fails(["--input csv", "--input lines"], "-", text)
-    fails(["is a.txt a table"], "a.txt", "Name:\tComing?\nAnn\tyes\nBob\tno\n".encode("utf-16"))
+    fails(["header of a table", "--input csv"], "a.txt", "Name:\tComing?\nAnn\tyes\nBob\tno\n".encode("utf-16"))
 
 
 @test
@@ -234,7 +231,6 @@ def table_keys():
     equal(keys("a.csv", "2,id\n,1\nx ,2\n", "--key", "none", key="2"), ["none", "x"])
     fails(["no message has", "id, name"], "a.csv", "id,name\n1,\n2,\n", "--key", "none", key="name")
     for text in ("Sales of May\n\nid, name\n1, Ann\n", "name, id\nAnn, 1\n"):
-        fails(["--input csv", "--input lines"], "a.txt", text)
         equal(messages("a.txt", text, key="name"), [{"id": "1", "name": "Ann"}])
 
 
@@ -251,8 +247,6 @@ def column_names():
     equal(messages("a.csv", text, ragged),
           [{"id": "1"}, {"id": "2", "name": "Bob", "city": "Ulm", "column 4": "x", "column 6": "y"},
            {"id": "3", "name": "Cy", "city": "Bonn"}])
-    contains(notes("a.csv", text, ragged), "1 row with fewer cells than there are columns (first in line 2)",
-             "2 rows with more cells")
     equal(messages("a.csv", "id, name, city\n1, \"Li, Bo\", York\n"), [{"id": "1", "name": "Li, Bo", "city": "York"}])
     equal(messages("a.csv", "id,name\n1, Bo\n"), [{"id": "1", "name": " Bo"}])
     equal(messages("a.txt", " id \t name\n1\tAnn\n"), [{"id": "1", "name": "Ann"}])
@@ -266,7 +260,7 @@ def above_the_names():
     for title in ("Sales of May\r\n\r\n", "Sales of May;;;\r\n;;;\r\n", "\r\n", '"Sales\nof May"\r\n'):
         for name in ("a.csv", "-"):
             equal(messages(name, title + table(";")), ROWS)
-        equal("what is above is left out" in notes("a.csv", title + table(";")), bool(title.strip()))
+        equal("what is above the column names is left out" in notes("a.csv", title + table(";")), bool(title.strip()))
     equal(messages("a.csv", "```csv\n" + table(",") + "```\n"), ROWS)
     equal(messages("a.csv", table(",") + table(",")), ROWS + ROWS)
     equal(messages("a.csv", 2 * ("\ufeff" + table(","))), ROWS + ROWS)
@@ -276,7 +270,8 @@ def above_the_names():
 def names_are_asked():
     """tables: a first row that may or may not have the names is not guessed"""
     text = "by,Ann\n" + table(",")
-    fails(["line 1 (by, Ann)", "line 2 (id, customer, city, sum)", "--header-line 1 or --header-line 2"], "a.csv", text)
+    equal(messages("a.csv", text), ROWS)
+    fails(["line 1", "a title", "--header-line 2 if", "--header-line 1 if"], "a.csv", "who,where\nAnn,York,x\nBob,Ulm,y\n")
     equal(messages("a.csv", text, "--header-line", "2"), ROWS)
     equal(messages("a.csv", text, key="customer"), ROWS)
     fails(["--header-line 9"], "a.csv", text, "--header-line", "9")
@@ -295,17 +290,18 @@ def names_are_asked():
 def unlike_names():
     """tables: labels, titles and too few names are not taken for the names, nor a name for a title"""
     labels = "".join(f"{label}:;{label.upper()}\n" for label in "abcdefghijklmno") + "Balance;5\n\n"
-    for count in (1, 30):
-        fails(["or in line 18 (day, text, sum)"], "a.csv", labels + "day;text;sum\n" + count * "1.5.2026;rent;7\n")
+    fails(["line 18", "--header-line 18"], "a.csv", labels + "day;text;sum\n1.5.2026;rent;7\n")
+    equal(messages("a.csv", labels + "day;text;sum\n" + 30 * "1.5.2026;rent;7\n"),
+          30 * [{"day": "1.5.2026", "text": "rent", "sum": "7"}])
     fails(["line 2", "--header-line 2 if they are the column names"], "a.csv", "Report,May\nid,sum\n1,2\n3,4\n")
-    fails(["or in line 4 (sku, qty)"], "a.csv", "Customer,ACME\nDate,2026-01-02\n\nsku,qty\nA1,3\n")
-    fails(["line 1", "first column", "--header-line 1 if it is a name"], "a.csv", "name,\nAnn,vip\nBob,new\n")
-    fails(["line 1", "3 cells", "names only 2"], "a.csv", '"a","b"\n"1",5,6\n"2",7,8\n', key="a")
+    fails(["line 4", "--header-line 4"], "a.csv", "Customer,ACME\nDate,2026-01-02\n\nsku,qty\nA1,3\n")
+    fails(["line 1", "a title", "--header-line 1 if they are names"], "a.csv", "name,\nAnn,vip\nBob,new\n")
+    fails(["line 1", "a title"], "a.csv", '"a","b"\n"1",5,6\n"2",7,8\n', key="a")
     equal(messages("a.csv", ",name\n0,Ann\n1,Bob\n")[0], {"column 1": "0", "name": "Ann"})
-    fails(["--header-line 1 or --header-line 2"], "a.csv", ",name\nx,Ann\ny,Bob\n")
+    equal(messages("a.csv", ",name\nx,Ann\ny,Bob\n")[0], {"column 1": "x", "name": "Ann"})
     for name, cells in (("name", ["Müller, Anna", "Li, Bo"]), ("price", ["1,50", "2,50"]), ("tags", ["a;b", "c;d"])):
         text = "\n".join([name, *cells])
-        fails(["line 1", "only column", "--separator tab"], "a.csv", text)
+        fails(["line 1", "only one column", "--separator tab"], "a.csv", text)
         equal(messages("a.csv", text, "--separator", "tab"), [{name: cell} for cell in cells])
     equal(messages("a.csv", "Sales\nid,sum\n1,2\n"), [{"id": "1", "sum": "2"}])
     equal(messages("a.csv", 2 * "\ufeffname,city\nAnn,York\n"), 2 * [{"name": "Ann", "city": "York"}])
@@ -361,8 +357,8 @@ def logs():
         raw = [line.replace("{n}", str(n)).encode() for n in range(1, 5)]
         equal(payloads("a.log", b"\n".join(raw)), raw)
         equal(keys("a.log", b"\n".join(raw), key="1"), [text.split()[0].decode() for text in raw])
-    for text in ("Hello, world\nGood, then\n", "INFO,started,web\nINFO,stopped,mail\n"):
-        equal(messages("a.txt", text), [None, None])
+    equal(messages("a.txt", "Hello, world\nGood, then\n"), [None, None])
+    equal(messages("a.log", "INFO,started,web\nINFO,stopped,mail\n"), [None, None])
 
 
 @test
@@ -382,58 +378,36 @@ def text_lines():
 
 @test
 def unicode():
-    """encodings: UTF-8, UTF-16 and UTF-32 are recognized"""
+    """encodings: UTF-8, and UTF-16 and UTF-32 with a byte order mark, need no option"""
     texts = {"a.csv": table(";"), "a.txt": table("\t"), "-": json.dumps(ROWS, indent=1)}
     for mark, encoding in ((b"", "utf-8"), (codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"),
-                           (codecs.BOM_UTF16_BE, "utf-16-be"), (b"", "utf-16-le"), (b"", "utf-16-be"),
-                           (codecs.BOM_UTF32_LE, "utf-32-le"), (codecs.BOM_UTF32_BE, "utf-32-be")):
+                           (codecs.BOM_UTF16_BE, "utf-16-be"), (codecs.BOM_UTF32_LE, "utf-32-le"),
+                           (codecs.BOM_UTF32_BE, "utf-32-be")):
         for name, text in texts.items():
             equal(messages(name, mark + text.encode(encoding), key="id"), ROWS)
         equal(payloads("a.log", mark + "one ä\r\ntwo\r\n".encode(encoding)), ["one ä".encode(), b"two"])
+    for encoding in ("utf-16le", "utf-16be"):
+        for name, text in {**texts, "a.json": texts["-"], "a.log": "one\ntwo\n"}.items():
+            fails(["--encoding utf-16le or utf-16be"], name, text.encode(encoding))
+        equal(messages("a.csv", table(";").encode(encoding), "--encoding", encoding), ROWS)
     fails(["line 2", "middle of a character"], "a.csv", "a,b\n1,2".encode("utf-16")[:-1])
 
 
 @test
 def other_encodings():
-    """encodings: others can be named"""
+    """encodings: others are never guessed, and can be named"""
     rows = [{"id": "1", "name": "x" * 100}] * 3000 + [{"id": "2", "name": "Müller"}]
     for name, text, line in (("a.csv", table(",", rows), 3002),
                              ("a.ndjson", "\n".join(json.dumps(row, ensure_ascii=False) for row in rows), 3001)):
         raw = text.encode("windows-1252")
-        fails([f"line {line}:", "0xFC", "--encoding windows-1252", "Müller"], name, raw, "--encoding", "utf-8")
+        fails([f"line {line}:", "0xFC", "--encoding windows-1252", "M\\xfcller"], name, raw)
         equal(messages(name, raw, "--encoding", "windows-1252"), rows)
-    for encoding, text in (("latin_1", "ü"), ("latin-1", "ü"), ("cp1252", "€"), ("mac_roman", "ü"), ("shift_jis", "日本"),
-                           ("utf-16-le", "日本"), ("utf-8-sig", "ü"), ("iso8859_15", "€"), ("euc_kr", "한")):
+    for encoding, text in (("latin1", "ü"), ("cp1252", "€"), ("macintosh", "ü"), ("shift_jis", "日本"), ("UTF-8", "ü"),
+                           ("iso-8859-15", "€"), ("euc-kr", "한")):
         equal(payloads("a.log", text.encode(encoding), "--encoding", encoding), [text.encode()])
     fails(["line 2", "0x81"], "a.log", b"a\nb\x81", "--encoding", "windows-1252")
-    for encoding in ("ansi8", "ascii//IGNORE"):
-        fails([f"--encoding {encoding}", "windows-1252"], "a.csv", "a,b\n", "--encoding", encoding, status=2)
-
-
-@test
-def code_pages():
-    """encodings: a table's code page is recognized if that is safe, and else the user sees the readings"""
-    def rows_of(text):
-        return [{"id": str(n), "text": part} for n, part in enumerate(text.split("|"))]
-
-    for encoding, text in (
-            ("cp1252", "Müller|Straße|José|£25|12 €|it’s “fine”"), ("cp1252", ("x" * 1000 + "|") * 300 + "Köln"),
-            ("cp1251", "Заказ оплачен и передан в службу доставки|Покупатель просит позвонить ему завтра утром|"
-                       "Товара нет на складе, ждём новую партию"),
-            ("cp932", "ご注文の商品は本日発送いたしました。|お支払いの確認がとれませんので、ご連絡ください。|"
-                      "在庫がないため、入荷までしばらくお待ちください。")):
-        raw = table(",", rows_of(text)).encode(encoding)
-        equal(messages("-", raw), rows_of(text))
-        contains(notes("a.csv", raw), "the text is read as")
-    for encoding, text in (("macintosh", "Köln"), ("macintosh", "María"), ("macintosh", "don’t"), ("cp850", "Malmö"),
-                           ("cp850", "Nestlé"), ("windows-1250", "Dvořák"), ("windows-1250", "Łódź")):
-        fails(["line 2", f"--encoding {encoding:13} 0,{text}"], "a.csv", table(",", rows_of(text)).encode(encoding))
-    for encoding, text in (("cp1251", "Иван"), ("cp1254", "Yılmaz"), ("gbk", "北京"), ("cp1257", "Rīga"),
-                           ("cp1257", "Bērzs"), ("cp850", "Straße")):
-        fails(["line 2", "--encoding"], "a.csv", table(",", rows_of(text)).encode(encoding))
-    start = table(",", rows_of("Köln" + ("|" + "x" * 1000) * 600))
-    for first, second in (("cp1252", "utf-8"), ("utf-8", "cp1252"), ("cp1252", "macintosh")):
-        fails(["line 603", "--encoding"], "a.csv", start.encode(first) + "7,Müller\n".encode(second))
+    fails(["line 2", "0xFC"], "a.log", b"a\nb\xfc", "--encoding", "ascii//IGNORE")
+    fails(["--encoding ansi8", "windows-1252"], "a.csv", "a,b\n", "--encoding", "ansi8", status=2)
 
 
 def zstd_frame(data, window_log=20):
@@ -453,11 +427,11 @@ def packed():
         equal(messages("a.csv.gz", pack(text)), ROWS)
         equal(messages("-", pack(text[:50]) + pack(text[50:])), ROWS)
         equal(messages("-", pack(b"")), [])
-        for length in (5, 12, 60, -3):
-            fails(["could not unpack a.csv.gz", "truncated"], "a.csv.gz", pack(text)[:length])
+        for length in (13, 60, -3):
+            fails(["could not read a.csv.gz", "truncated"], "a.csv.gz", pack(text)[:length])
         whole = pack(GOOD.encode())
-        for rest in (whole[:1], whole[:5], whole[:12], b"x" + whole[1:], GOOD.encode()):
-            fails(["could not unpack"], "-", whole + rest)
+        for rest in (whole[:1], whole[:5], whole[:13], b"x" + whole[1:], GOOD.encode()):
+            fails(["could not read"], "-", whole + rest)
         if pack not in (zstd_frame, pzstd_frame):
             equal(lines("-", 2 * pack(GOOD.encode().rjust(1 << 19))), [1, 2])
     equal(messages("-", zstd_frame(text, window_log=30)), ROWS)
@@ -466,6 +440,10 @@ def packed():
     fails(["damaged"], "a.csv.gz", stored + text)
     equal(messages("a.csv.gz", stored + bytes(100)), ROWS)
     equal(messages("a.csv.gz", text), ROWS)
+    with mock.patch.dict(os.environ, PATH=FOLDER.name):
+        for program in ("queen", "cat"):
+            Path(FOLDER.name, program).symlink_to(shutil.which(program, path=PATH))
+        fails(['could not run "xz"', "Install xz"], "a.xz", lzma.compress(text))
     equal(payloads("-", "BZh is a word\n"), [b"BZh is a word"])
 
 
@@ -531,8 +509,7 @@ def random_tables():
         for cells in [names, *(row.values() for row in rows)]:
             csv.writer(line := io.StringIO(), delimiter=separator, quoting=quoting).writerow(cells)
             text += line.getvalue()[:-2] + end + draw.choice([""] * 8 + [end, separator * len(names) + end])
-        data = text.removesuffix(draw.choice(["", end])).encode(draw.choice(["utf-8", "utf-8-sig", "utf-16",
-                                                                             "utf-16-be"]))
+        data = text.removesuffix(draw.choice(["", end])).encode(draw.choice(["utf-8", "utf-8-sig", "utf-16"]))
         got = messages(draw.choice(["a.csv", "-"]), draw.choice([bytes, gzip.compress])(data))
         assert got == rows, f"{text!r} was read as {got!r}"
 

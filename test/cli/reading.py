@@ -1,6 +1,7 @@
 """What the tests of queen send --dry-run share. They need no server."""
 import json
 import os
+import resource
 import subprocess
 import sys
 import tempfile
@@ -12,14 +13,15 @@ from harness import PATIENCE, contains, tests
 FOLDER = tempfile.TemporaryDirectory()
 
 
-def run(name, content, *options, key=None, status=0):
+def run(name, content, *options, key=None, status=0, memory=None):
     """The name "-" is a pipe."""
     content = content if isinstance(content, bytes) else content.encode()
     if name != "-":
         Path(FOLDER.name, name).write_bytes(content)
     done = subprocess.run(["queen", "send", "q", name, "--dry-run", *options, *(["--key-from", key] if key else [])],
                           input=content if name == "-" else b"", cwd=FOLDER.name, capture_output=True, timeout=PATIENCE,
-                          env={**os.environ, "PGHOST": FOLDER.name})
+                          env={**os.environ, "PGHOST": FOLDER.name},
+                          preexec_fn=memory and (lambda: resource.setrlimit(resource.RLIMIT_DATA, (memory, memory))))
     assert done.returncode == status, f"{name} {content[:200]!r} {options}: status {done.returncode}, {done.stderr!r}"
     return done
 

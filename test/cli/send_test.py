@@ -1,16 +1,17 @@
 """queen send with a server: what arrives, what does not, and what it says."""
 # tier: more
 import bz2
+import gzip
 import json
 import lzma
 import os
+import random
 import resource
 import signal
 import subprocess
 import tempfile
 import types
 import uuid
-import zlib
 from pathlib import Path
 
 from harness import PATIENCE, Pooler, contains, equal, main, test, until
@@ -132,16 +133,14 @@ def job_types(db):
 
 @test
 def packed_pipe(db):
-    """with --commit-every, what a packed pipe has brought is committed while it stays open"""
-    packer = zlib.compressobj(wbits=31)
-    for name, pack, end in (("gz", lambda data: packer.compress(data) + packer.flush(zlib.Z_SYNC_FLUSH), packer.flush),
-                            ("bz2", bz2.compress, bytes), ("xz", lzma.compress, bytes)):
-        with start(db, name, "--create=work", "--commit-every=100") as process:
-            for count in (5, 10):
-                process.stdin.write(pack(numbered(5).encode()))
-                assert until(lambda: len(arrived(db, "work", queue=name)) == count)
-            process.communicate(end(), PATIENCE)
-            equal(process.returncode, 0)
+    """with --commit-every, what has been unpacked is committed while the pipe stays open"""
+    text = "".join(json.dumps({"n": n, "pad": random.Random(n).randbytes(500).hex()}) + "\n" for n in range(2000))
+    for name, pack in (("gz", gzip.compress), ("bz2", bz2.compress), ("xz", lzma.compress)):
+        with start(db, name, "--create=work", "--commit-every=100000") as process:
+            process.stdin.write(pack(text.encode()))
+            assert until(lambda: len(arrived(db, "work", "1", name)) > 1000)
+            process.communicate(b"", PATIENCE)
+            equal((process.returncode, len(arrived(db, "work", "1", name))), (0, 2000))
 
 
 @test
@@ -183,7 +182,7 @@ def lack_of_memory(db):
 def unchanged(db):
     """numbers and text arrive unchanged"""
     create(db)
-    texts = ['{"long": 12345678901234567890.10, "b": 1e400 , "a": "é\\"\\\\\\n😀\\ud83d\\ude00", '
+    texts = ['{"long": 12345678901234567890.10, "b": 1e300 , "a": "é\\"\\\\\\n😀\\ud83d\\ude00", '
              '"b": [1.0, {"z": 1, "y": 2}]\t}',
              '{"\\u0061": 1, "a": 2, "": 3}', "{}", '{ "a" : "}" }']
     for kind in KINDS:

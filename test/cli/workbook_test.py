@@ -5,6 +5,7 @@ import io
 import os
 import random
 import struct
+import venv
 import zipfile
 from unittest import mock
 from xml.sax.saxutils import escape, quoteattr
@@ -13,6 +14,11 @@ from harness import contains, equal, test
 from reading import FOLDER, fails, lines, main, messages, notes, run
 
 ROWS = [["id", "name"], [1, "Ann"], [2, "Bob"]]
+OOXML = "http://schemas.openxmlformats.org"
+MAIN, RELATIONS = f'xmlns="{OOXML}/spreadsheetml/2006/main"', f"{OOXML}/officeDocument/2006/relationships"
+SPREADSHEET = "application/vnd.openxmlformats-officedocument.spreadsheetml"
+ODF = " ".join(f'xmlns:{prefix}="urn:oasis:names:tc:opendocument:xmlns:{name}:1.0"'
+               for prefix, name in zip("otxs", ("office", "table", "text", "style")))
 
 
 def archive(parts):
@@ -38,27 +44,31 @@ def xlsx_parts(sheets, settings=""):
         return f'<c r="{place}" t="s"><v>{len(strings) - 1}</v></c>'
 
     def relations(targets):
-        return "<Relationships>%s</Relationships>" % "".join(
-            f'<Relationship Id="r{n}" Type="x/{kind}" Target="{part}"/>' for n, (kind, part) in enumerate(targets))
+        return f'<Relationships xmlns="{OOXML}/package/2006/relationships">%s</Relationships>' % "".join(
+            f'<Relationship Id="r{n}" Type="{RELATIONS}/{kind}" Target="{part}"/>'
+            for n, (kind, part) in enumerate(targets))
 
-    parts = {f"xl/sheet{n}.xml": "<worksheet><sheetData>%s</sheetData></worksheet>" % "".join(
+    parts = {f"xl/sheet{n}.xml": f"<worksheet {MAIN}><sheetData>%s</sheetData></worksheet>" % "".join(
         f'<row r="{r}" hidden="{int("hidden" in row)}">'
         + "".join(cell(value, f"{chr(65 + c)}{r}") for c, value in enumerate(row)) + "</row>"
         for r, row in enumerate(rows, 1) if row) for n, rows in enumerate(sheets.values())}
     return {
         **parts,
+        "[Content_Types].xml": f'<Types xmlns="{OOXML}/package/2006/content-types">%s</Types>' % "".join(
+            f'<Override PartName="/xl/{part}.xml" ContentType="{SPREADSHEET}.{kind}+xml"/>'
+            for part, kind in (("workbook", "sheet.main"), ("strings", "sharedStrings"))),
         "_rels/.rels": relations([("officeDocument", "xl/workbook.xml")]),
         "xl/_rels/workbook.xml.rels": relations([*(("worksheet", "/" + part) for part in parts),
                                                  ("styles", "styles.xml"), ("sharedStrings", "strings.xml")]),
-        "xl/workbook.xml": f'<workbook xmlns:r="r">{settings}<sheets>%s</sheets></workbook>' % "".join(
-            f'<sheet name="{name}" r:id="r{n}" state="{name if name == "hidden" else "visible"}"/>'
+        "xl/workbook.xml": f'<workbook {MAIN} xmlns:r="{RELATIONS}">{settings}<sheets>%s</sheets></workbook>' % "".join(
+            f'<sheet name="{name}" sheetId="{n + 1}" r:id="r{n}" state="{name if name == "hidden" else "visible"}"/>'
             for n, name in enumerate(sheets)),
-        "xl/styles.xml": "<styleSheet><numFmts>%s</numFmts><cellStyleXfs><xf/></cellStyleXfs><cellXfs>%s</cellXfs>" % (
+        "xl/styles.xml": f"<styleSheet {MAIN}><numFmts>%s</numFmts><cellXfs>%s</cellXfs>" % (
             "".join(f'<numFmt numFmtId="{164 + n}" formatCode={quoteattr(code)}/>'
                     for n, code in enumerate(formats) if isinstance(code, str)),
             "".join(f'<xf numFmtId="{164 + n if isinstance(code, str) else code}"/>' for n, code in enumerate(formats))
         ) + "</styleSheet>",
-        "xl/strings.xml": "<sst>%s</sst>" % "".join(f"<si>{text}</si>" for text in strings)}
+        "xl/strings.xml": f"<sst {MAIN}>%s</sst>" % "".join(f"<si>{text}</si>" for text in strings)}
 
 
 def xlsx(rows, settings=""):
@@ -75,7 +85,7 @@ def ods(sheets):
         return cell(("", "") if value is None else typed("float", value, value))
 
     return archive({"content.xml": (
-        '<o:document-content xmlns:o="o" xmlns:t="t" xmlns:x="x" xmlns:s="s" xmlns:c="c"><s:style s:name="hidden">'
+        f'<o:document-content {ODF} xmlns:c="c"><s:style s:name="hidden">'
         '<s:table-properties t:display="false"/></s:style><o:spreadsheet>%s</o:spreadsheet></o:document-content>'
     ) % "".join(f'<t:table t:name="{name}" t:style-name="{name}">' + "".join(
         f'<t:table-row t:visibility="{"filter" if "hidden" in row else "visible"}" '
@@ -115,9 +125,15 @@ def like_csv():
     equal(lines("-", xlsx(ROWS[1:]), "--header-line=0", "--input=xlsx", key="2"), [1, 2])
     equal(messages("-", xlsx([ROWS[0], *([n, f"{n:100}"] for n in range(3000))])),
           [{"id": str(n), "name": f"{n:100}"} for n in range(3000)])
-    with mock.patch.dict(os.environ, TMPDIR=FOLDER.name + "/absent"):
-        fails(["temporary file", "TMPDIR"], "-", xlsx(ROWS))
-        equal(lines("a.xlsx", xlsx(ROWS)), [2, 3])
+
+
+@test
+def without_openpyxl():
+    """the error says what to install"""
+    venv.create(FOLDER.name + "/bare")
+    for python in ("/absent", "/bare/bin/python"):
+        with mock.patch.dict(os.environ, QUEEN_PYTHON=FOLDER.name + python):
+            fails(["Install python3-openpyxl", "QUEEN_PYTHON"], "a.xlsx", xlsx(ROWS))
 
 
 @test
@@ -149,7 +165,7 @@ def values():
         "<c><f>SUM(A$2:A3)</f><v>1</v></c>": "1", "<c><f>SUM(May!B2:B3)</f><v>1</v></c>": "1",
         "<c><f>1-1</f><v>0</v></c>": "0", '<c t="str"><f>A1</f><v>id</v></c>': "id", '<c t="str"><f/><v/></c>': "",
         '<c t="inlineStr"><is><t> a </t></is></c>': " a ", "#N/A": "#N/A",
-        "<r><t>東</t></r> <r><t>京</t></r><rPh><t>トウキョウ</t></rPh>": "東京",
+        '<r><t>東</t></r> <r><t>京</t></r><rPh sb="0" eb="2"><t>トウキョウ</t></rPh>': "東京",
         "a_x000D_\nb_x005F_x0041_ _xD83D__xDE00_ _x12": "a\r\nb_x0041_ 😀 _x12"})
 
 
@@ -228,14 +244,13 @@ def unreadable():
     for data, reason in (
             (compound, "old Excel workbook"), (compound + "EncryptedPackage".encode("utf-16-le"), "encrypted"),
             (archive({"META-INF/manifest.xml": "<manifest><encryption-data/></manifest>"}), "encrypted"),
-            (archive({"_rels/.rels": parts["_rels/.rels"].replace(".xml", ".bin")}), "xlsb"),
+            (archive({"xl/workbook.bin": ""}), "xlsb"),
             (archive({"a.csv": "id\n1\n"}), "unzip -p"), (huge, "more than 512 MB"), (whole[:-30], "damaged"),
             (whole.replace(b"Ann", b"Amn"), "damaged"), (whole.replace(b"46085", b"46086"), "damaged"),
             *((archive({**parts, name: text}), "damaged") for name, text in (
                 ("xl/strings.xml", "<sst/>"), ("xl/styles.xml", "<styleSheet/>"),
                 ("xl/sheet0.xml", parts["xl/sheet0.xml"][:-24]),
-                ("xl/sheet0.xml", parts["xl/sheet0.xml"].replace("B2", "ZZZZ2")),
-                ("xl/sheet0.xml", '<!DOCTYPE a [<!ENTITY b "c">]>' + parts["xl/sheet0.xml"])))):
+                ("xl/sheet0.xml", parts["xl/sheet0.xml"].replace("B2", "ZZZZ2"))))):
         fails([reason], "a.xlsx", data, "--skip-bad")
     for length in random.Random(1).sample(range(4, len(whole) - 22), 10):
         fails(["damaged"], "-", whole[:length])

@@ -7,7 +7,7 @@
 #include <set>
 
 #include "actions/plan.h"
-#include "input/json_parts.h"
+#include "base/json_parts.h"
 #include "input/words.h"
 #include "output/units.h"
 #include "queries/job_types.h"

@@ -6,9 +6,8 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include "input/json_parts.h"
-#include "input/json_value.h"
-#include "input/layout.h"
+#include "base/text.h"
+#include "base/json_parts.h"
 #include "input/words.h"
 
 namespace queen::cli
@@ -61,28 +60,20 @@ separator_of(const std::string &text)
 constexpr const char *acceptable =
 	"short-rows, long-rows, multiline-cells, cell-errors, hidden-rows, rounded-numbers or totals";
 
-Accepted
+std::set<std::string>
 accepted_by(const Arguments &arguments)
 {
-	static const std::map<std::string_view, bool Accepted::*> members = {
-		{"short-rows", &Accepted::short_rows},
-		{"long-rows", &Accepted::long_rows},
-		{"multiline-cells", &Accepted::multiline_cells},
-		{"cell-errors", &Accepted::cell_errors},
-		{"hidden-rows", &Accepted::hidden_rows},
-		{"rounded-numbers", &Accepted::rounded_numbers},
-		{"totals", &Accepted::totals}};
-	Accepted accepted;
+	std::set<std::string> accepted;
 
 	for (const std::string &list : arguments.all("accept"))
 		for (size_t at = 0; at <= list.size();)
 		{
 			const std::string word = list.substr(at, list.find(',', at) - at);
-			const auto found = members.find(trimmed(word));
 
-			if (found == members.end())
+			if (!is_among(without_blanks(word),
+						  "short-rows long-rows multiline-cells cell-errors hidden-rows rounded-numbers totals"))
 				throw UsageError("--accept " + word + " is not known", fmt::format("It is {}.", acceptable));
-			accepted.*found->second = true;
+			accepted.emplace(without_blanks(word));
 			at += word.size() + 1;
 		}
 	return accepted;
@@ -128,8 +119,8 @@ read_options(const Arguments &arguments)
 	options.root = filled(arguments, "root");
 	options.sheet = filled(arguments, "sheet");
 	options.accepted = accepted_by(arguments);
-	/* a script that describes its table knows its exporter; one with --skip-bad has said what becomes of such rows */
-	options.allows_omitted_cells = is_among(kind, "csv tsv") && options.header_line && !arguments.has("skip-bad");
+	if (!is_file && kind != "bytes")
+		options.kind = InputKind::value;
 	options.is_in_a_hurry = arguments.has("commit-every");
 	return options;
 }
@@ -280,10 +271,13 @@ run_send(const Arguments &arguments)
 		throw UsageError("there is no file \"" + *path + "\"", "To send it as a message, put --message before it.");
 
 	Stream in(plan.message ? "/dev/null" : path.value_or("-"),
-			  plan.read.kind == InputKind::bytes ? Unpack::no : Unpack::yes);
+			  plan.message || plan.read.kind == InputKind::bytes ? Unpack::no : Unpack::yes);
 
 	if (plan.message)
+	{
 		in.bytes.name = "--message";
+		in.bytes.ahead = *plan.message;
+	}
 	if (arguments.has("dry-run"))
 	{
 		preview_messages(in, plan);
@@ -355,7 +349,7 @@ const CommandEntry send_entry({
 		{"accept", 0, "WHAT", acceptable, true},
 		{"input", 0, "FORMAT",
 		 "json, ndjson, csv, tsv, copy, xlsx, ods, lines, or bytes for all the input as one message"},
-		{"encoding", 0, "ENCODING", "of a file that is not in Unicode, such as windows-1252"},
+		{"encoding", 0, "ENCODING", "of a file that is not in UTF-8 and has no byte order mark, such as windows-1252"},
 		{"separator", 0, "SEPARATOR", "between columns: comma, semicolon, tab, pipe, or the character"},
 		{"header-line", 0, "N", "the line with the column names; 0 if there is none"},
 		{"no-quotes", 0, nullptr, "take quotes in a table as ordinary characters"},

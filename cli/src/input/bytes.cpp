@@ -1,25 +1,42 @@
 /*
  * bytes.cpp: the bytes of a file or of standard input. See bytes.h.
+ *
+ * libarchive could unpack them, but it ignores gzip's checksum, and takes a damaged second bzip2 stream for the end.
  */
 #include "input/bytes.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <poll.h>
+#include <spawn.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <csignal>
 #include <cstring>
-#include <string_view>
+#include <utility>
 
 #include "base/signals.h"
-#include "input/words.h"
+#include "base/text.h"
 
 namespace queen::cli
 {
 
 namespace
 {
+
+using namespace std::string_view_literals;
+
+/* With this much room, the writer can go on while the server has a batch. */
+constexpr int pipe_size = 1 << 20;
+
+constexpr std::pair<std::string_view, const char *> unpackers[] = {
+	{"\x1f\x8b", "gzip"},	{"BZh?1AY&SY", "bzip2"},	  {"BZh?\x17rE8P\x90", "bzip2"}, /* an empty file */
+	{"\3757zXZ\0"sv, "xz"}, {"\x28\xb5\x2f\xfd", "zstd"}, {"?*M\x18", "zstd"}, /* a skippable frame, as pzstd writes */
+};
 
 bool
 wait_for(int descriptor, Moment deadline)
@@ -39,13 +56,13 @@ wait_for(int descriptor, Moment deadline)
 } // namespace
 
 Bytes::Bytes(const std::string &path, Unpack unpack)
-	: name(path == "-" ? "standard input" : path), may_be_packed_(unpack == Unpack::yes)
+	: name(path == "-" ? "standard input" : path), descriptors_{path == "-" ? STDIN_FILENO
+																			: open(path.c_str(), O_RDONLY | O_CLOEXEC)},
+	  may_be_packed_(unpack == Unpack::yes)
 {
 	struct stat status = {};
 
-	if (path != "-")
-		descriptor_ = open(path.c_str(), O_RDONLY | O_CLOEXEC);
-	if (descriptor_ < 0 || fstat(descriptor_, &status) != 0)
+	if (descriptors_[0] < 0 || fstat(descriptors_[0], &status) != 0)
 	{
 		const std::string why = std::strerror(errno);
 
@@ -54,145 +71,157 @@ Bytes::Bytes(const std::string &path, Unpack unpack)
 	}
 	if (S_ISREG(status.st_mode))
 		size = status.st_size;
-	/* so that the writer can go on while the server has a batch */
 	else if (S_ISFIFO(status.st_mode))
-		fcntl(descriptor_, F_SETPIPE_SZ, 1 << 20);
+		fcntl(descriptors_[0], F_SETPIPE_SZ, pipe_size);
 }
 
 Bytes::~Bytes()
 {
-	if (descriptor_ > 0)
-		close(descriptor_);
+	for (const Program &program : programs_)
+	{
+		kill(program.pid, SIGKILL);
+		waitpid(program.pid, nullptr, 0);
+		close(program.complaints);
+	}
+	for (const int descriptor : descriptors_)
+		if (descriptor != STDIN_FILENO)
+			close(descriptor);
+}
+
+bool
+Bytes::is_ready_by(Moment deadline) const
+{
+	return has_ended_ || !ahead.empty() || wait_for(descriptors_.back(), deadline);
 }
 
 size_t
-Bytes::read_stored(char *to, size_t most)
+Bytes::read_descriptor(char *to, size_t most)
 {
-	if (!first_.empty())
-	{
-		const size_t count = first_.copy(to, most);
-
-		first_.erase(0, count);
-		return count;
-	}
 	while (!has_ended_)
 	{
-		wait_for(descriptor_, Moment::max());
+		wait_for(descriptors_.back(), Moment::max());
 
-		const ssize_t count = ::read(descriptor_, to, most);
+		const ssize_t count = ::read(descriptors_.back(), to, most);
 
 		if (count < 0 && errno != EINTR && errno != EAGAIN)
 			throw Error("could not read " + name + ": " + std::strerror(errno));
 		has_ended_ = count == 0;
 		if (count > 0)
 		{
-			position += count;
+			position = size >= 0 ? lseek(descriptors_[0], 0, SEEK_CUR) : position + count;
 			return static_cast<size_t>(count);
 		}
 	}
+	await_programs();
 	return 0;
 }
 
-/* Reads no more than it needs to tell, because a pipe's second line may be long in coming. */
-void
-Bytes::look_for_packing()
-{
-	std::string start;
-	char byte = 0;
-
-	may_be_packed_ = false;
-	while (read_stored(&byte, 1) == 1)
-	{
-		packing_ = find_packing(start += byte);
-		if (packing_ == nullptr || start.size() == packing_->magic.size())
-			break;
-	}
-	first_ = start;
-	/* "BZh9" may be a word; more of a magic number is a truncated file */
-	if (has_ended_ && start.size() <= (is_ascii(start) ? 4 : 1))
-		packing_ = nullptr;
-	if (packing_ != nullptr)
-	{
-		packed_block_.resize(1 << 16);
-		unpacked_block_.resize(1 << 18);
-	}
-}
-
-Error
-Bytes::damage() const
-{
-	return Error("could not unpack " + name + ": the " + packing_->name + " data is " +
-					 (has_ended_ ? "truncated or damaged" : "damaged"),
-				 "Check that the file was written or copied to its end.");
-}
-
-/* Returns true once there are unpacked bytes, or at the end. Streams follow each other, perhaps with zeros between. */
+/* Reads no more than it must, because a pipe's second line may be long in coming. */
 bool
-Bytes::unpack_by(Moment deadline)
+Bytes::starts_with(std::string_view magic)
 {
-	while (unpacked_.empty())
+	unpack();
+	for (size_t at = 0; at < magic.size(); at++)
 	{
-		check_for_stop();
-		while (!unpacker_ && !packed_.empty() && packed_[0] == 0)
-			packed_ = packed_.subspan(1);
-		if (!unpacker_ && !packed_.empty())
-			unpacker_ = packing_->begin();
-		/* zstd fails if it is called too often in vain */
-		if (unpacker_ && (!packed_.empty() || may_have_output_))
-		{
-			std::span<char> room = unpacked_block_;
-			const Unpacker::State state = unpacker_->step(packed_, room);
-
-			if (state == Unpacker::State::damaged)
-				throw damage();
-			if (state == Unpacker::State::ended)
-				unpacker_.reset();
-			unpacked_ = {unpacked_block_.data(), room.data()};
-			may_have_output_ = !unpacked_.empty();
-			continue;
-		}
-		if (!is_stored_ready_by(deadline))
+		if (char byte = 0; at == ahead.size() && read_descriptor(&byte, 1) == 1)
+			ahead += byte;
+		if (at == ahead.size() || (magic[at] != '?' && ahead[at] != magic[at]))
 			return false;
-		packed_ = {packed_block_.data(), read_stored(packed_block_.data(), packed_block_.size())};
-		if (packed_.empty() && unpacker_)
-			throw damage();
-		if (packed_.empty())
-			break;
 	}
 	return true;
+}
+
+void
+Bytes::unpack()
+{
+	if (!std::exchange(may_be_packed_, false))
+		return;
+	for (const auto &[magic, program] : unpackers)
+		if (starts_with(magic))
+			return pipe_through({program, "-dc", program == "zstd"sv ? "--long=31" : "-"}, program);
+}
+
+/* The program's output, after the prefix, takes the place of the input. */
+void
+Bytes::spawn(const std::vector<std::string> &command, const std::string &package, std::string_view prefix)
+{
+	Program program = {command[0], 0, memfd_create("stderr", MFD_CLOEXEC)};
+	std::vector<char *> arguments;
+	posix_spawn_file_actions_t actions;
+	int output[2];
+
+	if (program.complaints < 0 || pipe2(output, O_CLOEXEC) != 0 || write(output[1], prefix.data(), prefix.size()) < 0)
+		throw Error(std::string("could not create a pipe: ") + std::strerror(errno));
+	fcntl(output[0], F_SETPIPE_SZ, pipe_size);
+	for (const std::string &argument : command)
+		arguments.push_back(const_cast<char *>(argument.c_str()));
+	arguments.push_back(nullptr);
+	posix_spawn_file_actions_init(&actions);
+	posix_spawn_file_actions_adddup2(&actions, descriptors_.back(), STDIN_FILENO);
+	posix_spawn_file_actions_adddup2(&actions, output[1], STDOUT_FILENO);
+	posix_spawn_file_actions_adddup2(&actions, program.complaints, STDERR_FILENO);
+
+	const int failure = posix_spawnp(&program.pid, arguments[0], &actions, nullptr, arguments.data(), environ);
+
+	posix_spawn_file_actions_destroy(&actions);
+	close(output[1]);
+	descriptors_.push_back(output[0]);
+	if (failure != 0)
+		throw Error(fmt::format("could not run \"{}\" to read {}: {}", program.name, name, std::strerror(failure)),
+					"Install " + package + ".");
+	programs_.push_back(program);
+	has_ended_ = false;
+}
+
+void
+Bytes::pipe_through(const std::vector<std::string> &command, const std::string &package)
+{
+	/* a pipe cannot be rewound, so cat joins the first bytes with the rest */
+	spawn({"cat"}, "coreutils", std::exchange(ahead, {}));
+	spawn(command, package, "");
+}
+
+/* The last comes first, because after its failure the others may never end. bzip2 only warns of a damaged stream. */
+void
+Bytes::await_programs()
+{
+	while (!programs_.empty())
+	{
+		const Program program = programs_.back();
+		char text[1000];
+		int status = 0;
+
+		while (waitpid(program.pid, &status, 0) < 0 && errno == EINTR)
+			check_for_stop();
+		programs_.pop_back();
+
+		const size_t length = std::max<ssize_t>(pread(program.complaints, text, sizeof(text), 0), 0);
+
+		close(program.complaints);
+		check_for_stop();
+		if (status == 0 && length == 0)
+			continue;
+
+		Error error(fmt::format("could not read {}: {} has {}", name, program.name,
+								WIFSIGNALED(status) ? "been killed" : "failed"),
+					"The file may be truncated or damaged. Check that it was written or copied to its end.");
+
+		error.detail = error_headline(without_blanks({text, length}));
+		throw Error(error);
+	}
 }
 
 size_t
 Bytes::read(char *to, size_t most)
 {
-	if (may_be_packed_)
-		look_for_packing();
-	if (packing_ == nullptr)
-		return read_stored(to, most);
-	unpack_by(Moment::max());
+	unpack();
+	if (ahead.empty())
+		return read_descriptor(to, most);
 
-	const size_t count = unpacked_.copy(to, most);
+	const size_t count = ahead.copy(to, most);
 
-	unpacked_.remove_prefix(count);
+	ahead.erase(0, count);
 	return count;
-}
-
-bool
-Bytes::is_stored_ready_by(Moment deadline) const
-{
-	return has_ended_ || !first_.empty() || wait_for(descriptor_, deadline);
-}
-
-bool
-Bytes::is_ready_by(Moment deadline)
-{
-	return packing_ != nullptr ? unpack_by(deadline) : is_stored_ready_by(deadline);
-}
-
-int
-Bytes::seekable_descriptor() const
-{
-	return size >= 0 && packing_ == nullptr ? descriptor_ : -1;
 }
 
 } // namespace queen::cli

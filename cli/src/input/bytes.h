@@ -4,13 +4,14 @@
 #ifndef QUEEN_CLI_INPUT_BYTES_H
 #define QUEEN_CLI_INPUT_BYTES_H
 
+#include <sys/types.h>
+
 #include <chrono>
 #include <cstdint>
-#include <memory>
 #include <string>
+#include <vector>
 
 #include "base/error.h"
-#include "input/unpacker.h"
 
 namespace queen::cli
 {
@@ -19,7 +20,7 @@ using Moment = std::chrono::steady_clock::time_point;
 
 enum class Unpack
 {
-	yes, /* gzip, bzip2, xz and zstd, which their first bytes tell */
+	yes, /* with the programs gzip, bzip2, xz and zstd, chosen by the first bytes */
 	no,
 };
 
@@ -32,37 +33,38 @@ class Bytes
 	Bytes &operator=(const Bytes &) = delete;
 	~Bytes();
 
-	/* Waits for at least one byte; 0 at the end. Throws Interrupted, and Error for a damaged or truncated archive. */
+	/* Waits for at least one byte; 0 at the end. Throws Interrupted, and Error if a program has failed. */
 	size_t read(char *to, size_t most);
 
 	/* Waits until read has something to return, but no longer than that. */
-	bool is_ready_by(Moment deadline);
+	bool is_ready_by(Moment deadline) const;
 
-	/* For a reader that must seek; -1 unless this is a regular file that is not packed. */
-	int seekable_descriptor() const;
+	/* Call these two before read. In a magic number, "?" is any byte. */
+	bool starts_with(std::string_view magic);
+	void pipe_through(const std::vector<std::string> &command, const std::string &package);
 
 	std::string name;		   /* the path, or "standard input" */
 	std::int64_t size = -1;	   /* of the file as it is stored; -1 for a pipe or a terminal */
 	std::int64_t position = 0; /* how much of that has been read */
+	std::string ahead;		   /* what read returns before it reads on */
 
   private:
-	size_t read_stored(char *to, size_t most);
-	void look_for_packing();
-	bool unpack_by(Moment deadline);
-	bool is_stored_ready_by(Moment deadline) const;
-	Error damage() const;
+	struct Program
+	{
+		std::string name;
+		pid_t pid;
+		int complaints; /* its standard error */
+	};
 
-	int descriptor_ = 0;
+	size_t read_descriptor(char *to, size_t most);
+	void unpack();
+	void spawn(const std::vector<std::string> &command, const std::string &package, std::string_view prefix);
+	void await_programs();
+
+	std::vector<int> descriptors_; /* the file's, and then the output of each program */
+	std::vector<Program> programs_;
 	bool may_be_packed_;
 	bool has_ended_ = false;
-	std::string first_; /* read to tell the packing, and not yet passed on */
-	const Packing *packing_ = nullptr;
-	std::unique_ptr<Unpacker> unpacker_; /* null between two streams */
-	std::string packed_block_;
-	std::string unpacked_block_;
-	std::span<char> packed_; /* what is left of those */
-	std::string_view unpacked_;
-	bool may_have_output_ = false; /* the unpacker, without more input */
 };
 
 } // namespace queen::cli

@@ -6,11 +6,7 @@
 
 #include <csv.h>
 
-#include <string>
-#include <string_view>
-#include <vector>
-
-#include "input/cells.h"
+#include "input/table.h"
 
 namespace queen::cli
 {
@@ -19,56 +15,35 @@ struct Dialect
 {
 	char separator;
 	bool has_quotes = true;
-	bool is_spaced = false;	  /* spaces around cells are not part of them */
-	bool is_aligned = false;  /* psql's table of one column */
 	bool has_escapes = false; /* COPY's text format */
+	bool is_spaced = false;	  /* spaces around cells are not part of them */
 };
-
-/* A null of COPY is this very string. An equal one elsewhere is text. */
-inline constexpr char null_cell[] = "\\N";
-
-inline bool
-is_null(std::string_view cell)
-{
-	return cell.data() == null_cell;
-}
-
-/* The length of the first line with its CR, LF or CRLF; npos if it has no end. line_end is the more usual one. */
-size_t length_of_line(std::string_view text, char line_end);
 
 class RowParser
 {
   public:
-	enum class State
-	{
-		row,		/* is complete */
-		in_quotes,	/* it goes on in the next line */
-		stray_text, /* follows a closing quote; the row is given up */
-		bad_escape, /* one that COPY does not write; likewise */
-	};
-
-	RowParser(Dialect dialect, bool is_strict);
+	explicit RowParser(Dialect dialect);
 	RowParser(const RowParser &) = delete;
 	RowParser &operator=(const RowParser &) = delete;
 	~RowParser();
 
-	/* One line. It may lack its end if it is the last. */
-	State feed(std::string_view line);
+	/* Takes a line with its end, which the last may lack. Returns false if a quoted cell goes on in the next. */
+	bool feed(std::string_view line);
 
 	/* Of the last complete row. */
 	Cells cells;
+	bool is_bad = false; /* text follows a closing quote, or COPY writes no such escape */
 
   private:
 	size_t parse(std::string_view text);
-	State split_escaped(std::string_view line);
+	void unescape();
 
 	csv_parser parser_ = {};
 	const Dialect dialect_;
-	const bool is_strict_;
-	State state_ = State::row;
+	bool is_complete_ = true;
 	bool is_out_of_memory_ = false; /* no exception may pass through libcsv */
-	std::string text_;
-	std::vector<size_t> ends_;
+	std::vector<std::string> texts_;
+	size_t count_ = 0;
 };
 
 } // namespace queen::cli

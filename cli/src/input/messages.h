@@ -4,6 +4,7 @@
 #ifndef QUEEN_CLI_INPUT_MESSAGES_H
 #define QUEEN_CLI_INPUT_MESSAGES_H
 
+#include <set>
 #include <vector>
 
 #include "input/stream.h"
@@ -19,6 +20,12 @@ inline constexpr size_t longest_row = size_t{64} << 20;
 
 /* The route, the dedup key and the type. */
 inline constexpr size_t most_fields = 3;
+
+/* How long a reader in a hurry waits for a pipe to bring more. */
+inline constexpr std::chrono::milliseconds hurried_patience(250);
+
+inline constexpr std::pair<const char *, char> usual_separators[] = {
+	{"comma", ','}, {"semicolon", ';'}, {"tab", '\t'}, {"pipe", '|'}};
 
 /* A value that is to be taken from each message. */
 struct Field
@@ -38,23 +45,12 @@ enum class InputKind
 	unknown,
 	json,
 	ndjson,
+	value, /* all the input is one JSON value */
 	csv,
 	copy,
 	workbook,
 	lines,
 	bytes,
-};
-
-/* What looks like damage, but is to be sent. */
-struct Accepted
-{
-	bool short_rows = false;
-	bool long_rows = false;
-	bool multiline_cells = false;
-	bool cell_errors = false;
-	bool hidden_rows = false;
-	bool totals = false;
-	bool rounded_numbers = false;
 };
 
 /* What the user has said. The rest is found out. */
@@ -67,9 +63,8 @@ struct ReadOptions
 	std::optional<std::int64_t> header_line;
 	std::optional<std::string> root;
 	std::optional<std::string> sheet;
-	Accepted accepted;
+	std::set<std::string> accepted; /* the kinds of damage that --accept names */
 	std::vector<Field> fields;
-	bool allows_omitted_cells = false; /* in a row that has its line break, and so is not cut off */
 
 	/* Decide from what a slow pipe has brought so far, rather than wait for more. */
 	bool is_in_a_hurry = false;
@@ -96,17 +91,20 @@ struct Reading
 	std::string kind;				/* in words */
 	std::vector<std::string> names; /* that a field can have */
 	std::vector<std::string> notes; /* what the user should know */
-	bool has_shortened_key = false;
+	std::set<std::string> noted;
+
+	/* Adds a note, the first time only. */
+	void note(const std::string &text, std::int64_t line);
 
 	/* The value of a field for a cell or a word. */
-	std::string_view key_of(std::string_view text);
+	std::string_view key_of(std::string_view text, std::int64_t line);
 };
 
 /* Throws if the input is ambiguous, or so broken that the next message cannot be found. */
 void read_messages(Reading &reading);
 
-/* The only message is this text: a JSON value, unless the options ask for bytes. */
-void read_message(Reading &reading, const std::string &text);
+/* Are these the columns in which queen itself lists messages? */
+bool is_listing(const std::vector<std::string> &names);
 
 } // namespace queen::cli
 

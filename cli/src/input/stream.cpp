@@ -6,9 +6,13 @@
 #include <fmt/format.h>
 #include <iconv.h>
 
+#include <algorithm>
 #include <cassert>
 #include <cstdlib>
 #include <cstring>
+
+#include "base/text.h"
+#include "input/words.h"
 
 namespace queen::cli
 {
@@ -17,6 +21,17 @@ namespace
 {
 
 constexpr size_t chunk = 1 << 18;
+
+/* That of UTF-32LE begins like that of UTF-16LE. */
+constexpr std::pair<std::string_view, const char *> marks[] = {{{"\xff\xfe\0\0", 4}, "UTF-32LE"},
+															   {{"\0\0\xfe\xff", 4}, "UTF-32BE"},
+															   {"\xff\xfe", "UTF-16LE"},
+															   {"\xfe\xff", "UTF-16BE"},
+															   {byte_order_mark, ""}};
+
+constexpr const char *encoding_hint =
+	"Name the encoding that the file was saved in, as with --encoding windows-1252 (Excel in western Europe and "
+	"America), macintosh or utf-16le. \"iconv -l\" lists all.";
 
 } // namespace
 
@@ -55,7 +70,7 @@ Stream::read_converted(char *to, size_t most)
 			throw error_at(line(end_ - begin_),
 						   fmt::format("invalid byte 0x{:02X} for encoding {}",
 									   static_cast<unsigned char>(unconverted_[0]), encoding_),
-						   "Name the encoding that the file was saved in with --encoding.");
+						   encoding_hint);
 
 		const size_t count = read(to, most);
 
@@ -85,7 +100,7 @@ Stream::more()
 	if (capacity_ < kept + chunk)
 	{
 		const size_t wanted = 2 * (kept + chunk);
-		void *const larger = std::realloc(buffer_.get(), wanted + padding);
+		void *const larger = std::realloc(buffer_.get(), wanted);
 
 		if (larger == nullptr)
 			throw std::bad_alloc();
@@ -94,7 +109,6 @@ Stream::more()
 		capacity_ = wanted;
 	}
 	end_ += converter_ ? read_converted(buffer_.get() + end_, chunk) : read(buffer_.get() + end_, chunk);
-	std::memset(buffer_.get() + end_, 0, padding);
 	return end_ > kept;
 }
 
@@ -141,18 +155,47 @@ Stream::next_line()
 	return found;
 }
 
-bool
-Stream::convert_from(const std::string &encoding)
+void
+Stream::decode(std::string encoding)
 {
-	iconv_t converter = iconv_open("UTF-8", encoding.c_str());
+	const auto *const mark =
+		std::ranges::find_if(marks, [&](const auto &one) { return window().starts_with(one.first); });
+
+	if (mark != std::end(marks))
+	{
+		consume(mark->first.size());
+		encoding = mark->second;
+	}
+	/* the readers check UTF-8 themselves, for each message */
+	if (is_among(lower_case(encoding), "utf8 utf-8") || encoding.empty())
+		return;
+
+	/* iconv would take //IGNORE as leave to drop characters */
+	iconv_t converter = iconv_open("UTF-8", encoding.substr(0, encoding.find("//")).c_str());
 
 	if (reinterpret_cast<std::intptr_t>(converter) == -1)
-		return false;
+		throw UsageError("--encoding " + encoding + " is not known", encoding_hint);
 	converter_.reset(converter, iconv_close);
 	encoding_ = encoding;
 	unconverted_ = window();
 	end_ = begin_;
-	return true;
+}
+
+Error
+Stream::not_text(std::int64_t line, std::string_view text) const
+{
+	size_t at = 0;
+
+	for (std::string_view rest = text; !rest.empty() && rest[0] != 0 && take_character(rest) != invalid_character;)
+		at = text.size() - rest.size();
+	line += std::count(text.begin(), text.begin() + at, line_end);
+	if (text.at(at) == 0)
+		return error_at(line, "PostgreSQL cannot store the zero byte in this line",
+						"Is the file complete? If it is in UTF-16, say --encoding utf-16le or utf-16be.");
+	return error_at(
+		line,
+		fmt::format("the byte 0x{:02X} is not UTF-8: {}", static_cast<unsigned char>(text[at]), excerpt_at(text, at)),
+		encoding_hint);
 }
 
 Error

@@ -11,6 +11,7 @@
 #define QUEEN_CLI_INPUT_STREAM_H
 
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string_view>
 
@@ -29,9 +30,6 @@ struct Line
 class Stream
 {
   public:
-	/* So many bytes after a window or a line may be read, as simdjson does. */
-	static constexpr size_t padding = 64;
-
 	/* "-" is standard input. */
 	explicit Stream(const std::string &path, Unpack unpack = Unpack::yes);
 
@@ -53,11 +51,14 @@ class Stream
 	/* The number of the line in which the window begins, or that place in it. */
 	std::int64_t line(size_t at = 0) const;
 
-	/* Converts the window and all that follows to UTF-8. Returns false if iconv does not know the encoding. */
-	bool convert_from(const std::string &encoding);
+	/* Converts the window and all that follows to UTF-8. A byte order mark overrides the encoding, which may be empty. */
+	void decode(std::string encoding);
 
 	/* "NAME, line N: what" */
 	Error error_at(std::int64_t line, const std::string &what, std::string hint = {}) const;
+
+	/* For a text that begins in that line, and is not UTF-8 or has a zero byte. */
+	Error not_text(std::int64_t line, std::string_view text) const;
 
 	/* What std::bad_alloc means to the user. */
 	Error out_of_memory() const;

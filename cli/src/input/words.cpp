@@ -3,10 +3,10 @@
  */
 #include "input/words.h"
 
+#include <simdjson.h>
+
 #include <algorithm>
 #include <charconv>
-#include <cstdint>
-#include <cstring>
 
 namespace queen::cli
 {
@@ -26,37 +26,27 @@ is_among(std::string_view word, std::string_view words)
 }
 
 bool
-is_ascii(std::string_view text)
+is_utf8(std::string_view text)
 {
-	std::uint64_t bits = 0;
-
-	for (std::uint64_t word = 0; text.size() >= sizeof(word); text.remove_prefix(sizeof(word)))
-	{
-		std::memcpy(&word, text.data(), sizeof(word));
-		bits |= word;
-	}
-	for (const unsigned char byte : text)
-		bits |= byte;
-	return (bits & 0x8080808080808080) == 0;
+	return simdjson::validate_utf8(text.data(), text.size());
 }
 
 bool
-is_all_digits(std::string_view text)
+is_text(std::string_view text)
 {
-	return !text.empty() && std::ranges::all_of(text, [](char byte) { return byte >= '0' && byte <= '9'; });
+	return is_utf8(text) && text.find('\0') == std::string_view::npos;
+}
+
+bool
+has_digit(std::string_view text)
+{
+	return std::ranges::any_of(text, [](char byte) { return byte >= '0' && byte <= '9'; });
 }
 
 bool
 is_blank(std::string_view text)
 {
 	return text.find_first_not_of(white_space) == std::string_view::npos;
-}
-
-std::string_view
-trimmed(std::string_view text)
-{
-	text.remove_prefix(std::min(text.find_first_not_of(white_space), text.size()));
-	return text.substr(0, text.find_last_not_of(white_space) + 1);
 }
 
 std::string_view
@@ -70,27 +60,9 @@ without_empty_fraction(std::string_view number)
 }
 
 std::string_view
-as_key(std::string_view text)
+without_mark(std::string_view line)
 {
-	text = trimmed(text);
-	if (!text.ends_with('0'))
-		return text;
-
-	const std::string_view whole = without_empty_fraction(text);
-	const std::string_view amount = whole.substr(whole.starts_with('-') ? 1 : 0);
-
-	return is_all_digits(amount) && (amount.size() > 3 || !text.ends_with(".000")) ? whole : text;
-}
-
-std::string
-in_lower_case(std::string_view text)
-{
-	std::string lower(text);
-
-	for (char &byte : lower)
-		if (byte >= 'A' && byte <= 'Z')
-			byte = static_cast<char>(byte - 'A' + 'a');
-	return lower;
+	return line.substr(line.starts_with(byte_order_mark) ? byte_order_mark.size() : 0);
 }
 
 size_t
@@ -111,6 +83,12 @@ excerpt(std::string_view text, size_t most)
 	while (most > 0 && (text[most] & 0xc0) == 0x80)
 		most--;
 	return std::string(text.substr(0, most)) + "...";
+}
+
+std::string
+excerpt_at(std::string_view text, size_t at)
+{
+	return excerpt(text.substr(std::max(text.substr(0, at).find_last_of("\r\n") + 1, at - std::min<size_t>(at, 20))));
 }
 
 std::string

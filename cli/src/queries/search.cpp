@@ -13,7 +13,7 @@
 
 #include "base/error.h"
 #include "base/text.h"
-#include "input/json_parts.h"
+#include "base/json_parts.h"
 
 namespace queen::cli::queries
 {

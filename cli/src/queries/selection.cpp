@@ -7,7 +7,7 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "input/json_parts.h"
+#include "base/json_parts.h"
 #include "queries/messages.h"
 
 namespace queen::cli::queries

@@ -9,9 +9,7 @@
 #include <utility>
 
 #include "base/text.h"
-#include "input/json_parts.h"
-#include "input/json_value.h"
-#include "input/sample.h"
+#include "base/json_parts.h"
 #include "input/words.h"
 #include "output/terminal.h"
 #include "output/units.h"
@@ -132,8 +130,7 @@ Intake::take(const Message &message)
 			return refuse(in.error_at(
 				message.line, plan_.read.fields[*attribute->field].as_given() + ": this message has no such value",
 				field_hint() + attribute->advice));
-	if (is_call && !message.is_json &&
-		(!is_utf8(message.content) || message.content.find('\0') != std::string_view::npos))
+	if (is_call && !message.is_json && !is_text(message.content))
 		return refuse(in.error_at(message.line, "an argument must be JSON or text in UTF-8"));
 	if (message.content.size() > largest_message)
 		return refuse(in.error_at(message.line, "the message is larger than " + human_size(largest_message)));
@@ -158,10 +155,7 @@ Intake::take(const Message &message)
 void
 Intake::read()
 {
-	if (plan_.message)
-		read_message(reading, *plan_.message);
-	else
-		read_messages(reading);
+	read_messages(reading);
 	if (seen < plan_.resume_after)
 		throw Error(fmt::format("--resume-after {}: {} has only {}", plan_.resume_after, reading.in.bytes.name,
 								counted(seen, "message")));
@@ -175,7 +169,7 @@ Intake::read()
 
 		/* the name is mistyped; but once a part is committed, it is too late to refuse the rest */
 		if (count == passed && plan_.commit_every == 0)
-			throw Error(option + ": no message has such a value", std::string(trimmed(field_hint())));
+			throw Error(option + ": no message has such a value", std::string(without_blanks(field_hint())));
 		reading.notes.push_back(fmt::format("{} without a value for {}: they get \"{}\"", counted(count, "message"),
 											option, attribute->fixed));
 	}

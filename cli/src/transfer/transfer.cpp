@@ -8,7 +8,7 @@
 
 #include "base/signals.h"
 #include "base/text.h"
-#include "input/encoding.h"
+#include "input/words.h"
 #include "output/terminal.h"
 #include "output/units.h"
 
@@ -54,16 +54,8 @@ in_words(std::string_view counts)
 void
 check_text(const Stream &in, const Line &line)
 {
-	const auto is_plain = [](char c) { return static_cast<signed char>(c) > 0; };
-
-	for (std::string_view rest = line.text;;)
-	{
-		rest.remove_prefix(std::find_if_not(rest.begin(), rest.end(), is_plain) - rest.begin());
-		if (rest.empty())
-			return;
-		if (const char32_t character = take_character(rest); character == 0 || character == invalid_character)
-			throw in.error_at(line.number, "not text in UTF-8", "The file is damaged, or no export.");
-	}
+	if (!is_text(line.text))
+		throw in.error_at(line.number, "not text in UTF-8", "The file is damaged, or no export.");
 }
 
 std::string
@@ -190,7 +182,7 @@ load(Connection &connection, Stream &in, const ImportOptions &options)
 	while (in.window().size() < 64 && in.more())
 		;
 	/* some editors add a byte order mark, and PowerShell redirects output as UTF-16 */
-	choose_encoding(in, "");
+	in.decode("");
 
 	std::optional<Line> line = in.next_line();
 

@@ -10,7 +10,7 @@
 
 #include "base/text.h"
 #include "cluster/bucket_map.h"
-#include "input/json_parts.h"
+#include "base/json_parts.h"
 #include "worker/results.h"
 #include "worker/signature.h"
 

@@ -6,7 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/text.h"
-#include "input/json_parts.h"
+#include "base/json_parts.h"
 #include "worker/signature.h"
 
 namespace queen::cli

@@ -1,18 +1,13 @@
 /*
- * sample.h: the beginning of the input, from which its format is found out.
+ * readers.h: the readers among which messages.cpp chooses, and the beginning of the input by which it does.
  */
-#ifndef QUEEN_CLI_INPUT_SAMPLE_H
-#define QUEEN_CLI_INPUT_SAMPLE_H
+#ifndef QUEEN_CLI_INPUT_READERS_H
+#define QUEEN_CLI_INPUT_READERS_H
 
 #include "input/messages.h"
 
 namespace queen::cli
 {
-
-inline constexpr size_t sample_size = 1 << 18;
-
-/* How long a reader in a hurry waits for a pipe to bring more. */
-inline constexpr std::chrono::milliseconds hurried_patience(250);
 
 /* It points into the stream's window, so it is valid until the stream is read again. */
 struct Sample
@@ -20,12 +15,23 @@ struct Sample
 	std::string_view text;				 /* whole lines in UTF-8, if the input has lines and is that */
 	std::vector<std::string_view> lines; /* those that are not blank, without white space at their ends */
 	std::string extension;				 /* of the file's name, in lower case and without that of a packer */
-	bool is_encoding_known = false;
-	bool is_workbook = false; /* then the rest is empty */
 };
 
 /* Sets the stream's encoding and line end. Throws for formats that cannot be read, such as Parquet. */
 Sample take_sample(Stream &in, const ReadOptions &options);
+
+bool looks_like_json(const Sample &sample);
+void read_json(Reading &reading, const Sample &sample);
+
+/* Throws if the input may as well be lines of text. */
+bool looks_like_csv(const Reading &reading, const Sample &sample);
+void read_csv(Reading &reading, const Sample &sample);
+
+/* Nothing must have been read from the stream. */
+void read_workbook(Reading &reading);
+
+/* The text of workbook.py; see assets.mk. */
+extern const char workbook_script[];
 
 } // namespace queen::cli
 

@@ -1,7 +1,7 @@
 /*
  * json_parts.cpp: the members of a JSON object or array. See json_parts.h.
  */
-#include "input/json_parts.h"
+#include "base/json_parts.h"
 
 #include <simdjson.h>
 
