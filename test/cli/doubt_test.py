@@ -56,7 +56,8 @@ def false_rows():
         fails(["line 34", "another table"], "a.csv", START + "1,Ann,x\n" * 30 + rest)
     fails(["line 3", "a header of its own"], "a.csv", "email\na@example.com\n" * 2)
     fails(["line 1", "--header-line"], "a.csv", "Newsletter\nemail\na@example.com\n")
-    fails(["line 5", "(1 row), but has more", "psql --csv"], "-", " id | note\n----+-----\n  1 | a  +\n    | b\n(1 row)\n")
+    fails(["line 5", "(1 row), but has more", "psql --csv"], "-",
+          " id | note\n----+-----\n  1 | a  +\n    | b\n(1 row)\n")
     equal(lines("-", "id|name\n1|Ann\n(1 row)\n" * 2), [2, 5])
     for name in ("-", "a.txt"):
         fails(["--input csv"], name, START + "2,B")

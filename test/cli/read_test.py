@@ -271,7 +271,8 @@ def names_are_asked():
     """tables: a first row that may or may not have the names is not guessed"""
     text = "by,Ann\n" + table(",")
     equal(messages("a.csv", text), ROWS)
-    fails(["line 1", "a title", "--header-line 2 if", "--header-line 1 if"], "a.csv", "who,where\nAnn,York,x\nBob,Ulm,y\n")
+    fails(["line 1", "a title", "--header-line 2 if", "--header-line 1 if"], "a.csv",
+          "who,where\nAnn,York,x\nBob,Ulm,y\n")
     equal(messages("a.csv", text, "--header-line", "2"), ROWS)
     equal(messages("a.csv", text, key="customer"), ROWS)
     fails(["--header-line 9"], "a.csv", text, "--header-line", "9")

@@ -133,7 +133,7 @@ class XlsxParser(WorkSheetParser):  # type: ignore[misc]
 
     def find_format(self, style: int) -> str:
         cell = ReadOnlyCell(self.sheet, 1, 1, None, style_id=style)
-        return ASIAN_FORMATS.get(cell.style_array.numFmtId) or str(cell.number_format)
+        return str(ASIAN_FORMATS.get(cell.style_array.numFmtId) or cell.number_format)
 
     def parse_cell(self, element: Element) -> tuple[int, Cell]:
         parsed = super().parse_cell(element)
@@ -148,7 +148,7 @@ class XlsxParser(WorkSheetParser):  # type: ignore[misc]
             cell = Cell(value, "cell-errors", f"has the error {value}")
         else:
             # XML cannot hold control characters, and some writers escape surrogates too
-            cell = Cell(re.sub("(_x(00[01].|D[89A-F]..)_)+", lambda found: escape.unescape(found[0]).encode(
+            cell = Cell(re.sub("(_x(00[01].|D[89A-F]..)_)+", lambda found: str(escape.unescape(found[0])).encode(
                 "utf-16", "surrogatepass").decode("utf-16", "replace"), value) if "_x" in value else value)
         if (formula := element.findtext(FORMULA_TAG)) is not None:
             # libraries that write workbooks cannot calculate, and leave nothing or 0
@@ -178,7 +178,7 @@ def xlsx_sheets(file: IO[bytes]) -> list[Sheet]:
 
 def ods_text(element: Element) -> str:
     spaces = {TEXT + "s": " " * int(element.get(TEXT + "c", 1)), TEXT + "tab": "\t", TEXT + "line-break": "\n"}
-    return spaces.get(element.tag) or str(element.text or "") + "".join(
+    return spaces.get(element.tag) or (element.text or "") + "".join(
         (ods_text(child) if child.tag.startswith(TEXT) else "") + (child.tail or "") for child in element)
 
 
@@ -214,7 +214,7 @@ def ods_parts(archive: zipfile.ZipFile) -> Iterator[Element]:
         if (event, element.tag) == ("start", TABLE + "table") and parents[-2].tag == OFFICE + "spreadsheet":
             yield element
         if event == "end" and parents.pop().tag in (TABLE + "table-row", STYLE + "style"):
-            if not any(parent.tag in (TABLE + "table-cell", TABLE + "shapes", TABLE + "dde-links") for parent in parents):
+            if not any(outer.tag in (TABLE + "table-cell", TABLE + "shapes", TABLE + "dde-links") for outer in parents):
                 yield element
             parents[-1].remove(element)
 
@@ -230,7 +230,7 @@ def ods_rows(archive: zipfile.ZipFile, wanted: int) -> Iterator[Row]:
         for element in part:
             cell, repeats = ods_cell(element), min(int(element.get(TABLE + "number-columns-repeated", 1)), 1 << 14)
             if formula := element.get(TABLE + "formula"):
-                cell = with_formula(cell, formula, column + 1, len(element) > 0 or OFFICE + "value-type" in element.attrib)
+                cell = with_formula(cell, formula, column + 1, len(element) > 0 or bool(cell.text))
             if any(cell):
                 cells += [Cell("")] * (column - len(cells)) + [cell] * repeats
             column += repeats
@@ -276,7 +276,7 @@ def sheets_of(file: IO[bytes]) -> list[Sheet]:
         stop("is a binary Excel workbook (xlsb)", SAVE_AS)
     if "META-INF/manifest.xml" in names and b"encryption-data" in archive.read("META-INF/manifest.xml"):
         stop("is an encrypted workbook", SAVE_AS)
-    if any(part.file_size > 512 << 20 and not re.search("sheet|^content", part.filename) for part in archive.infolist()):
+    if any(part.file_size > 512 << 20 and not re.search("sheet|^content", part.filename) for part in archive.filelist):
         stop("has more than 512 MB of distinct strings", "Save the sheet as CSV (UTF-8), which may have any size.")
     sheets = ods_sheets(archive) if "content.xml" in names else \
         xlsx_sheets(file) if "[Content_Types].xml" in names else []
