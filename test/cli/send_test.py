@@ -154,7 +154,7 @@ def listings(db):
     dead = db.queen("dead", "mail", "--list").stdout
     for text in (*lists, dead, db.queen("dead", "mail", "--list", "--format=csv").stdout,
                  json.dumps(db.rows("dead", "mail", "--list"), indent=1)):
-        contains(db.error("send", "mail", input=text), "line 1", "--root message", "Nothing was sent")
+        contains(db.error("send", "mail", input=text), "standard input, line ", "--root message", "Nothing was sent")
     contains(db.error("send", "mail", "--root=message", input=dead), "bytes", "--skip-bad")
     db.queen("send", "mail", "--root=message", "--skip-bad", input=dead)
     equal(sorted(arrived(db, "work", "message::text", "mail")), ["[1, 2]", '{"order": 1}'])
