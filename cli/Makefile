@@ -14,11 +14,11 @@ PKG_CONFIG ?= pkg-config
 CLI_CXXFLAGS ?= -O2
 CXXFLAGS ?= $(CLI_CXXFLAGS)
 
-packages = libpq 'libcurl >= 7.76' libcrypto libarchive zlib liblzma libzstd expat 'libmicrohttpd >= 0.9.72' 'smartcols >= 2.36' 'simdjson >= 3' 'fmt >= 9'
+packages = libpq 'libcurl >= 7.76' libcrypto 'libmicrohttpd >= 0.9.72' 'smartcols >= 2.36' 'simdjson >= 3' 'fmt >= 9'
 version := $(shell sed -n "s/^default_version = '\(.*\)'$$/\1/p" ../queen.control)
 
 library_flags := $(patsubst -I%,-isystem%,$(shell $(PKG_CONFIG) --silence-errors --cflags $(packages)))
-libraries = $(shell $(PKG_CONFIG) --libs $(packages)) -lbz2 -lcsv -luchardet
+libraries = $(shell $(PKG_CONFIG) --libs $(packages)) -lcsv
 warnings = -Wall -Wextra -Wshadow -Wno-missing-field-initializers $(if $(filter-out 0,$(WERROR)),-Werror)
 compile = $(CXX) -std=gnu++20 -pthread $(warnings) $(CPPFLAGS) $(CXXFLAGS) -Isrc -I$(BUILD) $(library_flags) -DQUEEN_VERSION=\"$(version)\"
 
@@ -32,7 +32,7 @@ all: $(BUILD)/queen $(BUILD)/queen.1 $(shells:%=$(BUILD)/completion.%)
 
 probe:
 	@$(PKG_CONFIG) --print-errors --exists $(packages)
-	@printf '#include <%s>\n' bzlib.h csv.h kainjow/mustache.hpp rapidjson/reader.h sys/prctl.h uchardet/uchardet.h xxhash.h | $(compile) -M -x c++ - >/dev/null
+	@printf '#include <%s>\n' csv.h kainjow/mustache.hpp rapidjson/reader.h sys/prctl.h xxhash.h | $(compile) -M -x c++ - >/dev/null
 
 -include assets.mk
 

@@ -37,7 +37,7 @@ usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
-cli=(make compiler pkg-config libpq-pc curl ssl archive zlib bz2 lzma zstd expat1 uchardet simdjson microhttpd smartcols fmt csv kainjow-mustache xxhash rapidjson bzip2 xz-utils zstd-program openpyxl)
+cli=(make compiler pkg-config libpq-pc curl ssl simdjson microhttpd smartcols fmt csv kainjow-mustache xxhash rapidjson bzip2 xz-utils zstd-program openpyxl)
 test=("${cli[@]}" gtest tap locales psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron pgaudit)
 sanitizers=(gtest clang)
 lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy psycopg3 promtool)
@@ -65,7 +65,7 @@ for set in "$@"; do
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 libpq tap valgrind) ;; # libpq brings the headers of OpenSSL
 		versions) parts+=(debootstrap) ;;
 		cross) parts+=("${build[@]}" g++-aarch64-linux-gnu qemu-user lld) ;;
-		release) parts+=("${build[@]}" binutils dpkg-dev rpm ruby npm pkg-config curl archive expat1 microhttpd smartcols) ;; # the program runs, to write its manual page
+		release) parts+=("${build[@]}" binutils dpkg-dev rpm ruby npm pkg-config curl microhttpd smartcols) ;; # the program runs, to write its manual page
 		lintian | network | promtool) parts+=("$set") ;;
 		*) die "no such set: $set; $usage" ;;
 	esac
@@ -138,11 +138,6 @@ works() {
 		libpq-pc) provides libpq libpq-fe.h ;;
 		curl) provides 'libcurl >= 7.76' curl/curl.h ;;
 		ssl) provides libcrypto openssl/hmac.h ;;
-		archive) provides libarchive archive.h ;;
-		bz2) includes bzlib.h && links -lbz2 ;;
-		lzma) provides liblzma lzma.h ;;
-		expat1) provides expat expat.h ;;
-		uchardet) includes uchardet/uchardet.h && links -luchardet ;;
 		simdjson) provides 'simdjson >= 3' simdjson.h ;;
 		smartcols) provides smartcols libsmartcols/libsmartcols.h ;;
 		microhttpd) provides libmicrohttpd microhttpd.h ;;
@@ -262,7 +257,7 @@ for part in "${missing[@]}"; do
 			package=$(fitting "postgresql-server-dev-$PG_MAJOR") || package=postgresql-server-dev-$PG_MAJOR keeps_server=''
 			packages+=("$package")
 			;;
-		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | bz2 | lzma | expat1 | uchardet | simdjson | microhttpd | smartcols | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
+		zstd | lz4 | xxhash | gtest | benchmark | ssl | simdjson | microhttpd | smartcols | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
 		zlib) packages+=(zlib1g-dev) ;;
 		rapidjson) packages+=(rapidjson-dev) ;;
 		zstd-program) packages+=(zstd) ;;
