@@ -165,13 +165,8 @@ delete_letters(DeadSelection *selection, int64 most)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_search_dead)
-QUEEN_FUNCTION(queen_list_dead_causes)
-QUEEN_FUNCTION(queen_delete_dead)
-
 /* queen.search_dead(the arguments of a selection, after, max_rows, max_examined, dead_ids) returns setof record */
-Datum
-queen_search_dead(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_search_dead)
 {
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen dead letter", ALLOCSET_DEFAULT_SIZES);
 	Search search;
@@ -190,8 +185,7 @@ queen_search_dead(PG_FUNCTION_ARGS)
 }
 
 /* queen.list_dead_causes(the arguments of a selection, after, max_rows, max_examined) returns setof record */
-Datum
-queen_list_dead_causes(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_dead_causes)
 {
 	CauseCounts counts = {};
 	Search search;
@@ -211,8 +205,7 @@ queen_list_dead_causes(PG_FUNCTION_ARGS)
 }
 
 /* queen.delete_dead(the arguments of a selection, max_rows, dead_ids) returns bigint */
-Datum
-queen_delete_dead(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_delete_dead)
 {
 	guard_write("queen.delete_dead()");
 

@@ -256,12 +256,8 @@ queue_drop(const pg_uuid_t *tenant, Name name)
 	return found;
 }
 
-QUEEN_FUNCTION(queen_drop_queue)
-QUEEN_FUNCTION(queen_purge_queue)
-
 /* queen.drop_queue(queue) returns boolean */
-Datum
-queen_drop_queue(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_drop_queue)
 {
 	Name name;
 	bool found;
@@ -290,8 +286,7 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 }
 
 /* queen.purge_queue(queue) returns boolean */
-Datum
-queen_purge_queue(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_purge_queue)
 {
 	Name name;
 	QueueTable queues;

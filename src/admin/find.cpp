@@ -190,14 +190,11 @@ find_among_jobs(const MessageSearch *search)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_find)
-
 /*
  * queen.find(queue, message_id uuid, partition) returns setof (place, partition, msg_offset, consumer_group, dead_id,
  * enqueued_at)
  */
-Datum
-queen_find(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_find)
 {
 	MessageSearch search = {};
 	bool has_queue;

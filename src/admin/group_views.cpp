@@ -204,16 +204,11 @@ put_partition(const PartitionRow *partition, void *arg)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_groups)
-QUEEN_FUNCTION(queen_lag)
-QUEEN_FUNCTION(queen_list_partitions)
-
 /*
  * queen.list_groups(queue) returns setof (consumer_group, start_at, paused, created_at, active_at, partitions, lag,
  * leased, blocked, oldest_at)
  */
-Datum
-queen_list_groups(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_groups)
 {
 	Name queue_name = queue_argument(fcinfo, Right::consumer);
 	View view;
@@ -242,8 +237,7 @@ queen_list_groups(PG_FUNCTION_ARGS)
 }
 
 /* queen.lag(queue, consumer_group) returns setof (partition, committed, end_offset, lag, oldest_at, state) */
-Datum
-queen_lag(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_lag)
 {
 	Name group_name = name_argument(fcinfo, 1, "consumer_group");
 	Name queue_name = queue_argument(fcinfo, Right::consumer, &group_name);
@@ -275,8 +269,7 @@ queen_lag(PG_FUNCTION_ARGS)
  * queen.list_partitions(queue, max_rows, prefix, consumer_group, after) returns setof (partition, first_offset,
  * end_offset, messages, newest_at, committed, lag, oldest_at, state, resume_after)
  */
-Datum
-queen_list_partitions(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_partitions)
 {
 	const bool has_group = !PG_ARGISNULL(3);
 	const Name group_name = has_group ? name_argument(fcinfo, 3, "consumer_group") : Name{};

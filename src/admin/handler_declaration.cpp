@@ -179,12 +179,8 @@ check_omitted_group(const HandlerRow &row, Name name)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_declare_handler)
-QUEEN_FUNCTION(queen_drop_handler)
-
 /* queen.declare_handler(queue, handler, consumer_group, options) returns boolean */
-Datum
-queen_declare_handler(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_declare_handler)
 {
 	guard_write("queen.declare_handler()");
 
@@ -236,8 +232,7 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 }
 
 /* queen.drop_handler(queue, consumer_group, options) returns boolean */
-Datum
-queen_drop_handler(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_drop_handler)
 {
 	guard_write("queen.drop_handler()");
 	check_no_options(fcinfo);

@@ -152,12 +152,8 @@ key_configure(Name queue_name, Name key, Jsonb *changes)
 	return own;
 }
 
-QUEEN_FUNCTION(queen_configure_key)
-QUEEN_FUNCTION(queen_list_key_limits)
-
 /* queen.configure_key(queue, key, options jsonb) returns jsonb */
-Datum
-queen_configure_key(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_configure_key)
 {
 	guard_write("queen.configure_key()");
 
@@ -170,8 +166,7 @@ queen_configure_key(PG_FUNCTION_ARGS)
 }
 
 /* queen.list_key_limits(queue, key, after, max_rows) returns setof (key, options, changed_at, resume_after) */
-Datum
-queen_list_key_limits(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_key_limits)
 {
 	const Name name = queue_argument(fcinfo, Right::admin);
 	const Name after = PG_ARGISNULL(2) ? Name{"", 0} : name_argument(fcinfo, 2, "after");

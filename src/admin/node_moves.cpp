@@ -13,15 +13,8 @@
 namespace queen
 {
 
-QUEEN_FUNCTION(queen_node_changed)
-QUEEN_FUNCTION(queen_node_insert_row)
-QUEEN_FUNCTION(queen_node_wait_for_lockers)
-QUEEN_FUNCTION(queen_node_is_locked)
-QUEEN_FUNCTION(queen_audit_outbox)
-
 /* queen_node.changed(): the trigger of the tables that queue/node.cpp caches */
-Datum
-queen_node_changed(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_changed)
 {
 	if (!CALLED_AS_TRIGGER(fcinfo))
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
@@ -34,8 +27,7 @@ queen_node_changed(PG_FUNCTION_ARGS)
  * queen_node.insert_row(row of one of queen's tables) returns void; strict. An INSERT would be taken for a restore, which
  * stops all pushes and the background workers.
  */
-Datum
-queen_node_insert_row(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_insert_row)
 {
 	const Oid type = get_fn_expr_argtype(fcinfo->flinfo, 0);
 	const Oid oid = get_typ_typrelid(type);
@@ -61,8 +53,7 @@ queen_node_insert_row(PG_FUNCTION_ARGS)
 }
 
 /* queen_node.wait_for_lockers(regclass) returns void; strict. Blocks nobody, and does not wait for mere readers. */
-Datum
-queen_node_wait_for_lockers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_wait_for_lockers)
 {
 	LOCKTAG tag;
 
@@ -72,8 +63,7 @@ queen_node_wait_for_lockers(PG_FUNCTION_ARGS)
 }
 
 /* queen_node.is_locked(regclass) returns boolean; strict. Would a writer have to wait? Holds no lock afterwards. */
-Datum
-queen_node_is_locked(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_is_locked)
 {
 	if (!ConditionalLockRelationOid(PG_GETARG_OID(0), RowExclusiveLock))
 		PG_RETURN_BOOL(true);
@@ -82,8 +72,7 @@ queen_node_is_locked(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.audit_outbox(queue, deleted bigint) returns bigint, its second argument */
-Datum
-queen_audit_outbox(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_audit_outbox)
 {
 	if (PG_GETARG_INT64(1) > 0)
 		audit_queue("deleted messages from the outbox of", name_argument(fcinfo, 0, "queue"), PG_GETARG_INT64(1));

@@ -38,20 +38,15 @@ set_paused(FunctionCallInfo fcinfo, bool paused)
 	return BoolGetDatum(changed);
 }
 
-QUEEN_FUNCTION(queen_pause)
-QUEEN_FUNCTION(queen_resume)
-
 /* queen.pause(queue, consumer_group) returns boolean */
-Datum
-queen_pause(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_pause)
 {
 	guard_write("queen.pause()");
 	return set_paused(fcinfo, true);
 }
 
 /* queen.resume(queue, consumer_group) returns boolean */
-Datum
-queen_resume(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_resume)
 {
 	guard_write("queen.resume()");
 	return set_paused(fcinfo, false);

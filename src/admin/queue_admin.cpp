@@ -101,15 +101,8 @@ declare_one_queue(QueueTable *queues, Name name, QueueKind kind, Jsonb *options,
 
 } // namespace
 
-QUEEN_FUNCTION(queen_create_queue)
-QUEEN_FUNCTION(queen_declare_queue)
-QUEEN_FUNCTION(queen_node_settle_kind)
-QUEEN_FUNCTION(queen_configure)
-QUEEN_FUNCTION(queen_list_options)
-
 /* queen.create_queue(queue, kind, options jsonb) returns void */
-Datum
-queen_create_queue(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_create_queue)
 {
 	Name name;
 	QueueTable queues;
@@ -131,8 +124,7 @@ queen_create_queue(PG_FUNCTION_ARGS)
 }
 
 /* queen.declare_queue(queue, kind, options jsonb) returns void */
-Datum
-queen_declare_queue(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_declare_queue)
 {
 	QueueTable queues;
 
@@ -158,8 +150,7 @@ queen_declare_queue(PG_FUNCTION_ARGS)
  * queen_node.settle_kind(queue, kind, routine) returns text: the queue's kind, or null. With a kind, it creates a missing
  * queue. The caller needs the right to the routine, which would create the queue too.
  */
-Datum
-queen_node_settle_kind(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_settle_kind)
 {
 	const Name name = name_argument(fcinfo, 0, "queue");
 	const char *routine = name_to_cstring(name_argument(fcinfo, 2, "routine"));
@@ -185,8 +176,7 @@ queen_node_settle_kind(PG_FUNCTION_ARGS)
 }
 
 /* queen.configure(queue, options jsonb) returns jsonb */
-Datum
-queen_configure(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_configure)
 {
 	Name name;
 	QueueTable queues;
@@ -201,8 +191,7 @@ queen_configure(PG_FUNCTION_ARGS)
 }
 
 /* queen.list_options(queue, consumer_group, options) returns setof (name, value, source, application, library, server) */
-Datum
-queen_list_options(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_options)
 {
 	const Name group_name = PG_ARGISNULL(1) ? Name{} : name_argument(fcinfo, 1, "consumer_group");
 	const Name name = queue_argument(fcinfo, Right::consumer, PG_ARGISNULL(1) ? nullptr : &group_name);

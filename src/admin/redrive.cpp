@@ -403,11 +403,8 @@ send_again(Redrive *redrive)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_retry_dead)
-
 /* queen.retry_dead(the arguments of a selection, max_rows, to_group_only, delay, dead_ids, out_of_order) returns bigint */
-Datum
-queen_retry_dead(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_retry_dead)
 {
 	guard_write("queen.retry_dead()");
 	if (PG_ARGISNULL(arg_after_selection + 1))

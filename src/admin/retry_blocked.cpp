@@ -48,11 +48,8 @@ end_delay(CursorMoves *moves, int64 partition_id, Snapshot snapshot)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_retry_blocked)
-
 /* queen.retry_blocked(queue, consumer_group, options) returns bigint */
-Datum
-queen_retry_blocked(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_retry_blocked)
 {
 	constexpr JsonField option_fields[] = {{"partition", TEXTOID, true}};
 	NullableDatum partition;

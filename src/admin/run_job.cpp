@@ -345,11 +345,8 @@ run_job(Run *run, Job *job)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_run_job)
-
 /* queen.run_job(queue, message_id, delay, message, payload, headers, priority) returns text */
-Datum
-queen_run_job(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_run_job)
 {
 	guard_write("queen.run_job()");
 

@@ -241,13 +241,8 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_seek)
-QUEEN_FUNCTION(queen_seek_to_time)
-QUEEN_FUNCTION(queen_seek_to_end)
-
 /* queen.seek(queue, consumer_group, msg_offset bigint, partition, allow_gap) returns bigint */
-Datum
-queen_seek(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_seek)
 {
 	Seek seek = {};
 
@@ -264,8 +259,7 @@ queen_seek(PG_FUNCTION_ARGS)
 }
 
 /* queen.seek_to_time(queue, consumer_group, at timestamptz, partition, allow_gap) returns bigint */
-Datum
-queen_seek_to_time(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_seek_to_time)
 {
 	Seek seek = {};
 
@@ -278,8 +272,7 @@ queen_seek_to_time(PG_FUNCTION_ARGS)
 }
 
 /* queen.seek_to_end(queue, consumer_group, partition) returns bigint */
-Datum
-queen_seek_to_end(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_seek_to_end)
 {
 	Seek seek = {};
 

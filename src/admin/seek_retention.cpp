@@ -68,11 +68,8 @@ warn_of_deleted(const QueueRow *queue, TimestampTz since)
 				 errhint("To keep messages longer, raise the options completed_retention and retention.")));
 }
 
-QUEEN_FUNCTION(queen_deleted_until)
-
 /* queen.deleted_until(queue, partition, options) returns timestamptz */
-Datum
-queen_deleted_until(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_deleted_until)
 {
 	PartitionRow partition = {};
 	QueueRow queue;

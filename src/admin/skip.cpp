@@ -133,11 +133,8 @@ bury_head(CursorMoves *moves, const PartitionRow *partition, int64 offset)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_skip)
-
 /* queen.skip(queue, consumer_group, partition, msg_offset bigint) returns bigint */
-Datum
-queen_skip(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_skip)
 {
 	CursorMoves moves;
 	PartitionRow partition;

@@ -110,12 +110,8 @@ seed_at_end(const QueueRow *queue, const GroupRow *group)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_subscribe)
-QUEEN_FUNCTION(queen_unsubscribe)
-
 /* queen.subscribe(queue, consumer_group, start, expires) returns void */
-Datum
-queen_subscribe(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_subscribe)
 {
 	Name queue_name;
 	Name group_name;
@@ -210,8 +206,7 @@ unsubscribe_everywhere(Name name)
 } // namespace
 
 /* queen.unsubscribe(queue, consumer_group) returns boolean */
-Datum
-queen_unsubscribe(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_unsubscribe)
 {
 	Name queue_name;
 	Name group_name;

@@ -313,11 +313,8 @@ declaration_note_error(Declaration *declaration, RuleName where, ErrorData *erro
 	declaration->out.close('}');
 }
 
-QUEEN_FUNCTION(queen_worker_declare)
-
 /* queen.worker_declare(worker, declaration, options) returns json */
-Datum
-queen_worker_declare(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_worker_declare)
 {
 	/* the last two have no effect here, but a worker may pass them in every call */
 	constexpr JsonField option_fields[] = {{"repeat", BOOLOID},

@@ -160,11 +160,8 @@ save_position(Backfill *backfill, int64 run, Save save)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_backfill)
-
 /* CALL queen.backfill(source, queue, options) */
-Datum
-queen_backfill(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_backfill)
 {
 	constexpr JsonField fields[] = {{"consumer_group", TEXTOID, true}, {"resume", BOOLOID}};
 	NullableDatum options[lengthof(fields)];

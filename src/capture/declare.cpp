@@ -167,12 +167,8 @@ follow_declaration(const Capture &stored, const Capture &wanted)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_declare_capture)
-QUEEN_FUNCTION(queen_drop_capture)
-
 /* queen.declare_capture(source, queue, options) returns boolean */
-Datum
-queen_declare_capture(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_declare_capture)
 {
 	guard_write("queen.declare_capture()");
 
@@ -207,8 +203,7 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 }
 
 /* queen.drop_capture(source, queue, options) returns boolean. An owner that has lost the queue may still call it. */
-Datum
-queen_drop_capture(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_drop_capture)
 {
 	guard_write("queen.drop_capture()");
 	check_no_options(fcinfo);

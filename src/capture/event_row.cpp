@@ -98,11 +98,8 @@ with_exact_values(Oid type, NullableDatum base, Jsonb *exact, Jsonb **row)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_event_row)
-
 /* queen.event_row(base anyelement, event jsonb, options) returns anyelement */
-Datum
-queen_event_row(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_event_row)
 {
 	check_no_options(fcinfo);
 

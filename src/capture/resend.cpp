@@ -502,11 +502,8 @@ resend_step(core::Micros now)
 	return 0;
 }
 
-QUEEN_FUNCTION(queen_rebuild)
-
 /* queen.rebuild(queue, consumer_group, options) returns void */
-Datum
-queen_rebuild(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_rebuild)
 {
 	guard_write("queen.rebuild()");
 	check_no_options(fcinfo);

@@ -221,11 +221,8 @@ capture_row(FunctionCallInfo fcinfo, const TriggerData *call)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_capture)
-
 /* queen.capture() returns trigger */
-Datum
-queen_capture(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_capture)
 {
 	const auto *call = (const TriggerData *) fcinfo->context;
 

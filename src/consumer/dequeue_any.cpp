@@ -83,14 +83,11 @@ look_for_jobs(void *arg)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_dequeue_any)
-
 /*
  * queen.dequeue_any(queues, max_messages, visibility, wait, in_order, message_ids, receipts, results)
  * returns setof queen.delivery
  */
-Datum
-queen_dequeue_any(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_dequeue_any)
 {
 	DequeueAny call = {{.take = dequeue_from}, fcinfo};
 	QueueList *list = nullptr;

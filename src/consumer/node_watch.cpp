@@ -124,12 +124,8 @@ digest_as_hex()
 
 } // namespace
 
-QUEEN_FUNCTION(queen_node_watch)
-QUEEN_FUNCTION(queen_node_read_board)
-
 /* queen_node.watch(queues, consumer_groups, partition, OUT milliseconds, OUT slots): nulls if there may be work */
-Datum
-queen_node_watch(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_watch)
 {
 	const hot::Micros began = monotonic_now();
 	QueueList *list = queue_list_open(wait_any_for_proxy(fcinfo), ListUse::wait);
@@ -153,8 +149,7 @@ queen_node_watch(PG_FUNCTION_ARGS)
 }
 
 /* queen_node.read_board(known_total, OUT era, OUT total, OUT digest); strict. No digest if the total is the known one. */
-Datum
-queen_node_read_board(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_read_board)
 {
 	constexpr uint32 max_drained = 1024;
 	const hot::Micros now = monotonic_now();

@@ -128,11 +128,8 @@ own_commits_have_completion(Jsonb *committed)
 	return completed != nullptr && completed->type == jbvBool && completed->val.boolean;
 }
 
-QUEEN_FUNCTION(queen_check_lease)
-
 /* queen.check_lease(message_id, lease, committed, options) returns uuid */
-Datum
-queen_check_lease(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_check_lease)
 {
 	/* random in both kinds of token, unlike the last byte, which may name a node */
 	constexpr int random_byte = UUID_LEN - 2;

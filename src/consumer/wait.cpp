@@ -124,11 +124,8 @@ rest_without_group(const Wait *wait, hot::Micros deadline)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_wait)
-
 /* CALL queen.wait(queue, consumer_group, timeout, partition, INOUT ready) */
-Datum
-queen_wait(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_wait)
 {
 	const hot::Micros began = monotonic_now();
 	TupleDesc type = result_row_type(fcinfo);
@@ -165,11 +162,8 @@ queen_wait(PG_FUNCTION_ARGS)
 	return make_row(type, {ready});
 }
 
-QUEEN_FUNCTION(queen_node_has_work)
-
 /* queen_node.has_work(queue, consumer_group, partition) returns boolean: one check of queen.wait(), for a proxy */
-Datum
-queen_node_has_work(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_has_work)
 {
 	Wait wait = {};
 	WaitCalls calls = {look_at_queue, &wait, true, {}, false, ring_news};

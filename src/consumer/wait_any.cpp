@@ -62,12 +62,8 @@ wait_any_for_proxy(FunctionCallInfo fcinfo)
 	return call;
 }
 
-QUEEN_FUNCTION(queen_wait_any)
-QUEEN_FUNCTION(queen_node_which_have_work)
-
 /* CALL queen.wait_any(queues, consumer_groups, timeout, INOUT ready_queues, INOUT ready_groups) */
-Datum
-queen_wait_any(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_wait_any)
 {
 	guard_procedure(fcinfo, "queen.wait_any()", "It commits before it sleeps: CALL it on its own.");
 	guard_take("queen.wait_any()");
@@ -77,8 +73,7 @@ queen_wait_any(PG_FUNCTION_ARGS)
 }
 
 /* queen_node.which_have_work(queues, consumer_groups): one check of queen.wait_any(), under the caller's grants for that */
-Datum
-queen_node_which_have_work(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_which_have_work)
 {
 	return wait_for_list(fcinfo, wait_any_for_proxy(fcinfo), 0);
 }

@@ -501,13 +501,8 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_worker_report)
-QUEEN_FUNCTION(queen_worker_take)
-QUEEN_FUNCTION(queen_worker_wait)
-
 /* queen.worker_report(worker, reports, options) returns json */
-Datum
-queen_worker_report(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_worker_report)
 {
 	WorkerCall call = {};
 
@@ -518,8 +513,7 @@ queen_worker_report(PG_FUNCTION_ARGS)
 }
 
 /* queen.worker_take(worker, queues, consumer_groups, slots, reports, options) returns json */
-Datum
-queen_worker_take(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_worker_take)
 {
 	WorkerCall call = {};
 
@@ -537,8 +531,7 @@ queen_worker_take(PG_FUNCTION_ARGS)
 }
 
 /* CALL queen.worker_wait(worker, queues, consumer_groups, slots, reports, timeout, options, INOUT result) */
-Datum
-queen_worker_wait(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_worker_wait)
 {
 	WorkerCall call = {WorkerCallKind::wait};
 

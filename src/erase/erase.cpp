@@ -173,11 +173,8 @@ erase_under_lock(Erasure *erasure)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_erase)
-
 /* CALL queen.erase(queue, message_ids, partition, key, containing, headers, matching, vars, INOUT erased) */
-Datum
-queen_erase(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_erase)
 {
 	/* first, because the procedure may be dropped between two steps */
 	TupleDesc desc = result_row_type(fcinfo);

@@ -193,11 +193,8 @@ run_exclusively(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_run_handlers)
-
 /* CALL queen.run_handlers(queue, consumer_group, options, INOUT handled, INOUT failed) */
-Datum
-queen_run_handlers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_run_handlers)
 {
 	constexpr JsonField option_fields[] = {{"max_time", INTERVALOID}, {"test", BOOLOID}};
 	const auto *call = (const CallContext *) fcinfo->context;

@@ -86,13 +86,8 @@ put_ring(FunctionCallInfo fcinfo, const hot::RingStatistics *ring, Oid install_i
 
 } // namespace
 
-QUEEN_FUNCTION(queen_stat_hotlist)
-QUEEN_FUNCTION(queen_stat_hotlist_pool)
-QUEEN_FUNCTION(queen_reset_hotlist)
-
 /* queen_internal.stat_hotlist() returns setof record */
-Datum
-queen_stat_hotlist(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_hotlist)
 {
 	const Oid install_id = own_install_id();
 
@@ -109,8 +104,7 @@ queen_stat_hotlist(PG_FUNCTION_ARGS)
 }
 
 /* queen_internal.stat_hotlist_pool() returns record; null without a pool */
-Datum
-queen_stat_hotlist_pool(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_hotlist_pool)
 {
 	hot::PoolStatistics pool;
 
@@ -125,8 +119,7 @@ queen_stat_hotlist_pool(PG_FUNCTION_ARGS)
 }
 
 /* queen.reset_hotlist_stats() returns void */
-Datum
-queen_reset_hotlist(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_reset_hotlist)
 {
 	if (hotlist_exists())
 		hot::reset_statistics(hotlist(), MyDatabaseId);

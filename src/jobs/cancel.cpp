@@ -219,12 +219,8 @@ cancel_chosen(Name queue, const JobChoice *choice, bool force)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_cancel_job)
-QUEEN_FUNCTION(queen_cancel_jobs)
-
 /* queen.cancel_job(queue, message_id, force) returns text */
-Datum
-queen_cancel_job(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cancel_job)
 {
 	guard_write("queen.cancel_job()");
 
@@ -235,8 +231,7 @@ queen_cancel_job(PG_FUNCTION_ARGS)
 }
 
 /* queen.cancel_jobs(the arguments of count_jobs, force) returns bigint */
-Datum
-queen_cancel_jobs(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cancel_jobs)
 {
 	guard_write("queen.cancel_jobs()");
 

@@ -44,11 +44,8 @@ forget_failures(const JobRef &job, const char *name)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_forget_failure)
-
 /* queen.forget_failure(queue, message_id, step, options) returns integer */
-Datum
-queen_forget_failure(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_forget_failure)
 {
 	guard_write("queen.forget_failure()");
 

@@ -82,11 +82,8 @@ put_group(FunctionCallInfo fcinfo, JobReader *reader, const CauseGroup *group)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_job_causes)
-
 /* queen.list_job_causes(queue, state, type, max_rows, options) returns setof record */
-Datum
-queen_list_job_causes(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_job_causes)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 	const JobChoice choice = {.states = job_states_argument(fcinfo, causes_arg_state)};

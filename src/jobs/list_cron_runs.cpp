@@ -38,11 +38,8 @@ outcome_by_job(JobFinder *finder, int64 queue_id, CronRun *run, const char **err
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_cron_runs)
-
 /* queen.list_cron_runs(queue, timer_key, max_rows, options) returns setof record */
-Datum
-queen_list_cron_runs(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_cron_runs)
 {
 	const TimerName rule = timer_name_arguments(fcinfo, Right::producer);
 	int64 left = max_rows_argument(fcinfo, 2);

@@ -224,11 +224,8 @@ put_dependents(StepList *list)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_steps)
-
 /* queen.list_steps(queue, message_id, options) returns setof record */
-Datum
-queen_list_steps(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_steps)
 {
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	const core::Uuid id = message_id_argument(fcinfo, 1);

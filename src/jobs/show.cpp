@@ -274,13 +274,8 @@ put_page(Showing *showing, const JobChoice *choice, ListPage *page, const WalkPo
 
 } // namespace
 
-QUEEN_FUNCTION(queen_get_job)
-QUEEN_FUNCTION(queen_list_jobs)
-QUEEN_FUNCTION(queen_count_jobs)
-
 /* queen.get_job(queue, message_id uuid) returns setof queen.job */
-Datum
-queen_get_job(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_get_job)
 {
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	const core::Uuid id = message_id_argument(fcinfo, 1);
@@ -294,8 +289,7 @@ queen_get_job(PG_FUNCTION_ARGS)
 }
 
 /* queen.list_jobs(the arguments of count_jobs, then those of enum ListArgument) returns setof queen.job */
-Datum
-queen_list_jobs(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_jobs)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 	const Name dedup_key = PG_ARGISNULL(arg_dedup_key) ? Name{} : name_argument(fcinfo, arg_dedup_key, "dedup_key");
@@ -327,8 +321,7 @@ queen_list_jobs(PG_FUNCTION_ARGS)
 }
 
 /* queen.count_jobs(queue, state, key, containing, headers, matching, vars, error, priority) returns setof (state, count) */
-Datum
-queen_count_jobs(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_count_jobs)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 	const JobChoice choice = job_choice_arguments(fcinfo);

@@ -201,12 +201,8 @@ find_key_holder(JobReader *reader, Name dedup_key, core::Uuid *id)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_signal_job)
-QUEEN_FUNCTION(queen_signal_by_key)
-
 /* queen.signal_job(queue, message_id, step, result, options) returns text */
-Datum
-queen_signal_job(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_signal_job)
 {
 	guard_write("queen.signal_job()");
 
@@ -220,8 +216,7 @@ queen_signal_job(PG_FUNCTION_ARGS)
 }
 
 /* queen.signal_by_key(queue, dedup_key, step, result, options) returns text */
-Datum
-queen_signal_by_key(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_signal_by_key)
 {
 	guard_write("queen.signal_by_key()");
 

@@ -109,11 +109,8 @@ look_and_commit(void *arg)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_wait_job)
-
 /* CALL queen.wait_job(queue, message_id, timeout, options, INOUT state, INOUT result, INOUT last_error) */
-Datum
-queen_wait_job(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_wait_job)
 {
 	guard_procedure(fcinfo, "queen.wait_job()", "It commits before it sleeps: CALL it on its own.");
 

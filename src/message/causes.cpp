@@ -147,11 +147,8 @@ CauseCounts::ranked(int64 max_rows)
 	return groups;
 }
 
-QUEEN_FUNCTION(queen_error_cause)
-
 /* queen.error_cause(error, options) returns text */
-Datum
-queen_error_cause(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_error_cause)
 {
 	check_no_options(fcinfo);
 	if (PG_ARGISNULL(0))

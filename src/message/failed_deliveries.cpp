@@ -402,11 +402,8 @@ failed_delivery_forget(Oid install_id, int64 partition_id, int64 group_id)
 	});
 }
 
-QUEEN_FUNCTION(queen_stat_aborted)
-
 /* queen_internal.stat_aborted() returns record; null without shared memory */
-Datum
-queen_stat_aborted(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_aborted)
 {
 	int64 used = 0;
 	int64 evicted = 0;

@@ -298,12 +298,8 @@ type_in_payload(Datum payload)
 	return type_in_bytes({(const core::ByteView::value_type *) VARDATA_ANY(start), VARSIZE_ANY_EXHDR(start)});
 }
 
-QUEEN_FUNCTION(queen_job_type)
-QUEEN_FUNCTION(queen_job_arguments)
-
 /* queen.job_type(message, headers, options) returns text */
-Datum
-queen_job_type(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_job_type)
 {
 	constexpr JsonField options[] = {{"payload", BYTEAOID}};
 	Name type = type_in_headers(json_field_jsonb(fcinfo->args[1]));
@@ -318,8 +314,7 @@ queen_job_type(PG_FUNCTION_ARGS)
 }
 
 /* queen.job_arguments(message, options) returns jsonb */
-Datum
-queen_job_arguments(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_job_arguments)
 {
 	Jsonb *message = json_field_jsonb(fcinfo->args[0]);
 	JsonbValue *arguments = nullptr;

@@ -275,11 +275,8 @@ unprintable_reason(std::initializer_list<StoredValue> values)
 	return nullptr;
 }
 
-QUEEN_FUNCTION(queen_check_message)
-
 /* (message jsonb, headers jsonb) returns void, for the outbox of queen_cluster */
-Datum
-queen_check_message(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_check_message)
 {
 	message_check_printable(stored_value(PG_ARGISNULL(0) ? nullptr : PG_GETARG_JSONB_P(0)),
 							stored_value(PG_ARGISNULL(1) ? nullptr : PG_GETARG_JSONB_P(1)));

@@ -48,11 +48,8 @@ earlier_ids(const core::Uuid &id, Datum headers)
 	return {id_member(origin, redriven_previous_id, id), is_own ? id_member(origin, redriven_first_id, id) : id};
 }
 
-QUEEN_FUNCTION(queen_idempotency_key)
-
 /* queen.idempotency_key(message_id uuid, headers jsonb) returns uuid */
-Datum
-queen_idempotency_key(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_idempotency_key)
 {
 	if (PG_ARGISNULL(0))
 		PG_RETURN_NULL();

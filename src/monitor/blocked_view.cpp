@@ -257,15 +257,11 @@ blocked_report_close(BlockedReport *report)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_blocked)
-QUEEN_FUNCTION(queen_stat_blocked)
-
 /*
  * queen_internal.stat_blocked() returns setof (tenant, queue, partition, consumer_group, msg_offset, reason, attempts,
  * blocked_until, error, blocking_xid)
  */
-Datum
-queen_stat_blocked(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_blocked)
 {
 	BlockedReport report = {fcinfo};
 	SnapshotData dirty;
@@ -293,8 +289,7 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 }
 
 /* queen.list_blocked(queue, max_rows) returns the same columns */
-Datum
-queen_list_blocked(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_blocked)
 {
 	const Name name = queue_argument(fcinfo, Right::consumer);
 	BlockedReport report = {fcinfo};

@@ -155,11 +155,8 @@ list_capture(FunctionCallInfo fcinfo, const Capture &found, const Dismissals &di
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_captures)
-
 /* queen.list_captures(options) returns setof (source, queue, options, problem) */
-Datum
-queen_list_captures(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_captures)
 {
 	const Dismissals dismissals = dismissals_read();
 

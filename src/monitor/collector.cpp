@@ -221,11 +221,8 @@ collect_due()
 	return Max(record.attempted + Max(interval, record.rest) - monotonic_now(), 0);
 }
 
-QUEEN_FUNCTION(queen_collect)
-
 /* queen.collect() returns timestamptz */
-Datum
-queen_collect(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_collect)
 {
 	const CollectionStart start = {};
 	CollectorRecord record;

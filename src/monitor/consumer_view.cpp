@@ -277,11 +277,8 @@ put_holder(ConsumerPass *pass, const Holder *holder)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_stat_consumers)
-
 /* queen.stat_consumers(queue) returns setof record */
-Datum
-queen_stat_consumers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_consumers)
 {
 	ConsumerPass pass = {fcinfo};
 	QueueRow only = {};

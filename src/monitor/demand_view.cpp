@@ -95,12 +95,8 @@ demand_of_group(const DemandCall &call, const QueueRow *queue, const GroupRow &r
 
 } // namespace
 
-QUEEN_FUNCTION(queen_demand)
-QUEEN_FUNCTION(queen_stat_demand)
-
 /* queen.demand(queue, consumer_group, options) returns bigint */
-Datum
-queen_demand(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_demand)
 {
 	const Name name = queue_argument(fcinfo, Right::admin);
 	const Name group_name = has_argument(fcinfo, 1) ? name_argument(fcinfo, 1, "consumer_group") : Name{};
@@ -142,8 +138,7 @@ queen_demand(PG_FUNCTION_ARGS)
 }
 
 /* queen.stat_demand(options) returns setof record */
-Datum
-queen_stat_demand(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_demand)
 {
 	const DemandCall call = RecoveryInProgress() ? DemandCall{} : begin_call(0);
 	const Collection &collected = call.collected;

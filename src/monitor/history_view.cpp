@@ -212,11 +212,8 @@ put_history(const HistoryCall &call, const HistoryStep &step)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_throughput)
-
 /* queen.throughput(queue, consumer_group, period, step, until, tenant) returns setof record */
-Datum
-queen_throughput(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_throughput)
 {
 	const int64 period = minutes_argument(fcinfo, throughput_arg_period, "period");
 	const int64 step = minutes_argument(fcinfo, throughput_arg_step, "step");
@@ -233,11 +230,8 @@ queen_throughput(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-QUEEN_FUNCTION(queen_stat_history)
-
 /* queen.stat_history(queue, consumer_group, type, period, until, tenant, options) returns setof record */
-Datum
-queen_stat_history(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_history)
 {
 	HistoryCall call = {fcinfo, statistics_tenant_argument(fcinfo, history_arg_tenant), {.with_types = true}};
 

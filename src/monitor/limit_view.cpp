@@ -264,19 +264,13 @@ limit_states_collect(Collection *collection)
 	report_close(&report);
 }
 
-QUEEN_FUNCTION(queen_stat_limit_overflows)
-
 /* queen_internal.stat_limit_overflows() returns integer. Unlike queen.status(), it waits for no table, so an exporter can use it. */
-Datum
-queen_stat_limit_overflows(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_limit_overflows)
 {
 	return Int32GetDatum(ledger_overflows(own_install_id()));
 }
 
-QUEEN_FUNCTION(queen_stat_limits)
-
-Datum
-queen_stat_limits(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_limits)
 {
 	LimitReport report = {fcinfo};
 	Snapshot snapshot;
@@ -291,11 +285,8 @@ queen_stat_limits(PG_FUNCTION_ARGS)
 	return keep_visible_statistics(fcinfo);
 }
 
-QUEEN_FUNCTION(queen_list_limit_stats)
-
 /* queen.list_limit_stats(queue, max_rows) returns setof record */
-Datum
-queen_list_limit_stats(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_limit_stats)
 {
 	const Name name = queue_argument(fcinfo, Right::admin);
 	LimitReport report = {fcinfo, max_rows_argument(fcinfo, 1)};

@@ -36,11 +36,8 @@ describe(FunctionCallInfo fcinfo, const QueueRow *queue)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_describe_queues)
-
 /* queen.describe_queues(queue) returns setof record */
-Datum
-queen_describe_queues(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_describe_queues)
 {
 	const Name name = PG_ARGISNULL(0) ? Name{} : queue_argument(fcinfo, Right::consumer);
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen describe", ALLOCSET_DEFAULT_SIZES);

@@ -299,12 +299,8 @@ count_consumers(const QueueListing *listing, const PublishedRows &rows)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_queue_stats)
-QUEEN_FUNCTION(queen_sum_queue_stats)
-
 /* queen.list_queue_stats(queue, search, order_by, unattended, after, max_rows) returns setof record */
-Datum
-queen_list_queue_stats(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_queue_stats)
 {
 	const Name only = has_argument(fcinfo, arg_queue) ? queue_argument(fcinfo, Right::admin) : Name{};
 	QueueListing listing = begin_listing(fcinfo);
@@ -325,8 +321,7 @@ queen_list_queue_stats(PG_FUNCTION_ARGS)
 }
 
 /* queen.sum_queue_stats() returns record */
-Datum
-queen_sum_queue_stats(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_sum_queue_stats)
 {
 	const QueueListing listing = begin_listing(fcinfo);
 	PublishedRows rows = published_open(own_install_id());

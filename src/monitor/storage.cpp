@@ -98,11 +98,8 @@ row_bytes(Relation table)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_stat_storage)
-
 /* queen_internal.stat_storage(relation) returns (heap_bytes, toast_bytes, index_bytes, row_bytes) */
-Datum
-queen_stat_storage(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_storage)
 {
 	Relation table = nullptr;
 	Datum row;

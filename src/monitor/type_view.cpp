@@ -113,11 +113,8 @@ put_type(FunctionCallInfo fcinfo, const TypeStats &stats, core::JobHealth health
 
 } // namespace
 
-QUEEN_FUNCTION(queen_stat_job_types)
-
 /* queen.stat_job_types(queue text, options jsonb) returns setof record */
-Datum
-queen_stat_job_types(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_job_types)
 {
 	const TimestampTz now = GetCurrentTimestamp();
 	const Oid install_id = own_install_id();

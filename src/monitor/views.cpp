@@ -63,17 +63,8 @@ events_of(const EventCountsState &state, const core::EventObject &object)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_stat_queues)
-QUEEN_FUNCTION(queen_stat_groups)
-QUEEN_FUNCTION(queen_stat_collector)
-QUEEN_FUNCTION(queen_reset_collector)
-QUEEN_FUNCTION(queen_stat_events)
-QUEEN_FUNCTION(queen_stat_events_memory)
-QUEEN_FUNCTION(queen_reset_state_stats)
-
 /* queen_internal.stat_queue_states() returns setof record */
-Datum
-queen_stat_queues(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_queues)
 {
 	check_released_right(fcinfo);
 
@@ -137,8 +128,7 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 }
 
 /* queen.stat_group_states(queue) returns setof record */
-Datum
-queen_stat_groups(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_groups)
 {
 	check_released_right(fcinfo);
 
@@ -190,8 +180,7 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 }
 
 /* queen_internal.stat_collector() returns record */
-Datum
-queen_stat_collector(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_collector)
 {
 	CollectorRecord record;
 
@@ -207,16 +196,14 @@ queen_stat_collector(PG_FUNCTION_ARGS)
 }
 
 /* queen.reset_collector_stats() returns void */
-Datum
-queen_reset_collector(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_reset_collector)
 {
 	published_reset_counts();
 	PG_RETURN_VOID();
 }
 
 /* queen_internal.stat_events() returns setof record */
-Datum
-queen_stat_events(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_events)
 {
 	LocalArray<core::EventCounts> all = {};
 
@@ -239,8 +226,7 @@ queen_stat_events(PG_FUNCTION_ARGS)
 }
 
 /* queen_internal.stat_events_memory() returns record; null without shared memory */
-Datum
-queen_stat_events_memory(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_events_memory)
 {
 	const EventCountsState state = event_counts_state();
 
@@ -251,8 +237,7 @@ queen_stat_events_memory(PG_FUNCTION_ARGS)
 }
 
 /* queen.reset_state_stats(queue text) returns timestamptz */
-Datum
-queen_reset_state_stats(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_reset_state_stats)
 {
 	const TimestampTz now = GetCurrentTimestamp();
 	QueueRow queue = {};

@@ -121,11 +121,8 @@ put_worker(FunctionCallInfo fcinfo, const RosterEntry *worker, std::span<const W
 
 } // namespace
 
-QUEEN_FUNCTION(queen_stat_app_workers)
-
 /* queen_internal.stat_app_workers() returns setof record */
-Datum
-queen_stat_app_workers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_app_workers)
 {
 	const LocalArray<RosterEntry> workers = roster_read();
 	const auto key_of = [](const WorkerLease &lease) { return lease.tag.worker; };

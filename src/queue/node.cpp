@@ -354,19 +354,8 @@ end_transaction(bool committed)
 
 const TransactionParticipant node_participant = {nullptr, nullptr, end_transaction, nullptr, nullptr, nullptr};
 
-QUEEN_FUNCTION(queen_bucket)
-QUEEN_FUNCTION(queen_node_hint_channel)
-QUEEN_FUNCTION(queen_node_hint_is_wanted)
-QUEEN_FUNCTION(queen_node_count_hints)
-QUEEN_FUNCTION(queen_node_tenant)
-QUEEN_FUNCTION(queen_node_check_scope)
-QUEEN_FUNCTION(queen_node_check_identity)
-QUEEN_FUNCTION(queen_node_routed)
-QUEEN_FUNCTION(queen_node_enter)
-
 /* queen.bucket(queue, partition) returns integer */
-Datum
-queen_bucket(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_bucket)
 {
 	const Name queue = name_argument(fcinfo, 0, "queue");
 
@@ -374,22 +363,19 @@ queen_bucket(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.hint_channel(queue) returns integer */
-Datum
-queen_node_hint_channel(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_hint_channel)
 {
 	PG_RETURN_INT32(hint_channel_of(setting_tenant(), name_argument(fcinfo, 0, "queue")));
 }
 
 /* node_hint_is_wanted, for the library queen_cluster. */
-Datum
-queen_node_hint_is_wanted(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_hint_is_wanted)
 {
 	PG_RETURN_BOOL(PG_ARGISNULL(0) || node_hint_is_wanted(PG_GETARG_DATUM(0), PG_GETARG_BOOL(1), PG_GETARG_BOOL(2)));
 }
 
 /* queen_node.hint_counters(OUT sent, OUT coalesced, OUT dropped) */
-Datum
-queen_node_count_hints(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_count_hints)
 {
 	const HintCounts counts = notify_hint_counts();
 
@@ -397,8 +383,7 @@ queen_node_count_hints(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.tenant(required) returns uuid; strict */
-Datum
-queen_node_tenant(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_tenant)
 {
 	/* called right before PL/Proxy, which must know of a node that the caller has just seen being added */
 	AcceptInvalidationMessages();
@@ -408,8 +393,7 @@ queen_node_tenant(PG_FUNCTION_ARGS)
 }
 
 /* queen_node.check_scope(queue, consumer_group, routine) returns void: for the role outside of SECURITY DEFINER. */
-Datum
-queen_node_check_scope(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_check_scope)
 {
 	Oid definer;
 	int context;
@@ -423,16 +407,14 @@ queen_node_check_scope(PG_FUNCTION_ARGS)
 }
 
 /* queen_node.check_identity(node) returns void: begins the calls that a node answers even if it is out of date. */
-Datum
-queen_node_check_identity(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_check_identity)
 {
 	(void) check_identity(node_argument(fcinfo, 0), ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE);
 	PG_RETURN_VOID();
 }
 
 /* queen_cluster.routed(queue, node, epoch) returns text */
-Datum
-queen_node_routed(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_routed)
 {
 	const Name queue = name_argument(fcinfo, 0, "queue");
 	const int32 number = node_argument(fcinfo, 1);
@@ -455,8 +437,7 @@ queen_node_routed(PG_FUNCTION_ARGS)
  * queen_node.enter(node, epoch, tenant, traceparent) returns void: begins each call of a proxy. Nulls are not checked.
  * The node must have exactly this epoch, or, if it is negative, at least its absolute value.
  */
-Datum
-queen_node_enter(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_node_enter)
 {
 	constexpr int code = ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE;
 	const int32 number = node_argument(fcinfo, 0);

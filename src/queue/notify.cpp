@@ -125,11 +125,8 @@ notify_tick()
 	return hot::never;
 }
 
-QUEEN_FUNCTION(queen_notify_channel)
-
 /* queen.notify_channel(queue) returns text */
-Datum
-queen_notify_channel(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_notify_channel)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 

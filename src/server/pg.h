@@ -188,4 +188,7 @@ extern "C"
 	PG_FUNCTION_INFO_V1(name);                       \
 	}
 
+/* The head of its definition. */
+#define SQL_FUNCTION(name) QUEEN_FUNCTION(name) Datum name(PG_FUNCTION_ARGS)
+
 #endif

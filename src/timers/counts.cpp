@@ -183,12 +183,8 @@ timer_counts_note(const DueTimer *timers, int count, TimerEnd end)
 	}
 }
 
-QUEEN_FUNCTION(queen_stat_timers)
-QUEEN_FUNCTION(queen_reset_timer_stats)
-
 /* queen_internal.stat_timers() returns setof record */
-Datum
-queen_stat_timers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_timers)
 {
 	LocalArray<core::TimerCounts> copy = {};
 	int64 evicted;
@@ -218,8 +214,7 @@ queen_stat_timers(PG_FUNCTION_ARGS)
 }
 
 /* queen.reset_timer_stats() returns void */
-Datum
-queen_reset_timer_stats(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_reset_timer_stats)
 {
 	if (shared != nullptr)
 		forget_database(MyDatabaseId);

@@ -304,19 +304,11 @@ put_rule(FunctionCallInfo fcinfo, const RuleRow *rule, const TimerRow *timer)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_schedule_cron)
-QUEEN_FUNCTION(queen_unschedule_cron)
-QUEEN_FUNCTION(queen_pause_cron)
-QUEEN_FUNCTION(queen_resume_cron)
-QUEEN_FUNCTION(queen_list_crons)
-QUEEN_FUNCTION(queen_verify_mend_rule)
-
 /*
  * queen.declare_cron(queue, timer_key, cron, message jsonb, timezone, misfire, partition, headers, key, options,
  * payload) returns (verdict, next_at)
  */
-Datum
-queen_schedule_cron(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_schedule_cron)
 {
 	const TimestampTz now = GetCurrentTimestamp();
 	Recurrence recurrence;
@@ -349,24 +341,21 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 }
 
 /* queen.pause_cron(queue, timer_key, options) returns text */
-Datum
-queen_pause_cron(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_pause_cron)
 {
 	guard_write("queen.pause_cron()");
 	return CStringGetTextDatum(set_paused(fcinfo, true));
 }
 
 /* queen.resume_cron(queue, timer_key, options) returns text */
-Datum
-queen_resume_cron(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_resume_cron)
 {
 	guard_write("queen.resume_cron()");
 	return CStringGetTextDatum(set_paused(fcinfo, false));
 }
 
 /* queen.unschedule_cron(queue, timer_key) returns text */
-Datum
-queen_unschedule_cron(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_unschedule_cron)
 {
 	TimerLock lock;
 	TimerName name;
@@ -388,8 +377,7 @@ queen_unschedule_cron(PG_FUNCTION_ARGS)
 }
 
 /* queen.list_cron_rules(queue, after_key, max_rows) returns setof record */
-Datum
-queen_list_crons(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_crons)
 {
 	/* until the update from 1.4, queen.list_crons has this symbol too */
 	if (const char *name = get_func_name(fcinfo->flinfo->fn_oid); name != nullptr && strcmp(name, "list_crons") == 0)
@@ -442,8 +430,7 @@ queen_list_crons(PG_FUNCTION_ARGS)
  * Restores a rule's missing occurrence, or deletes an occurrence without a rule. Returns false if neither applies, or a
  * fire holds them.
  */
-Datum
-queen_verify_mend_rule(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_verify_mend_rule)
 {
 	bool repaired = false;
 	TimerName name;

@@ -638,11 +638,8 @@ fire_step(int64 most, FireStep *step)
 	PG_END_TRY();
 }
 
-QUEEN_FUNCTION(queen_fire_timers)
-
 /* queen.fire_timers(max_rows) returns bigint */
-Datum
-queen_fire_timers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_fire_timers)
 {
 	MemoryContext per_step = AllocSetContextCreate(CurrentMemoryContext, "queen fire", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller;

@@ -42,14 +42,8 @@ read_timers(Read read)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_peek_timer)
-QUEEN_FUNCTION(queen_list_timers)
-QUEEN_FUNCTION(queen_count_timers)
-QUEEN_FUNCTION(queen_next_timer)
-
 /* queen.peek_timer(queue, timer_key) returns setof record */
-Datum
-queen_peek_timer(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_peek_timer)
 {
 	const TimerName name = timer_name_arguments(fcinfo, Right::admin);
 
@@ -71,8 +65,7 @@ queen_peek_timer(PG_FUNCTION_ARGS)
 }
 
 /* queen.list_timers(queue, after_key, max_rows) returns setof record */
-Datum
-queen_list_timers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_timers)
 {
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	const IndexKey start = PG_ARGISNULL(1) ? IndexKey{key_from, first_timer_key}
@@ -93,8 +86,7 @@ queen_list_timers(PG_FUNCTION_ARGS)
 }
 
 /* queen.count_timers(queue, prefix) returns bigint */
-Datum
-queen_count_timers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_count_timers)
 {
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	int64 count = 0;
@@ -114,8 +106,7 @@ queen_count_timers(PG_FUNCTION_ARGS)
 }
 
 /* queen.next_timer(queue) returns timestamptz */
-Datum
-queen_next_timer(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_next_timer)
 {
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	TimestampTz at = DT_NOEND;

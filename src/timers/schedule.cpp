@@ -226,31 +226,23 @@ timer_name_arguments(FunctionCallInfo fcinfo, Right right)
 	return name;
 }
 
-QUEEN_FUNCTION(queen_schedule)
-QUEEN_FUNCTION(queen_schedule_bytes)
-QUEEN_FUNCTION(queen_cancel)
-QUEEN_FUNCTION(queen_cancel_prefix)
-
 /*
  * queen.schedule(queue, timer_key, message jsonb, deliver_at, delay, partition, priority, ttl, headers, mode, key) returns
  * (verdict, message_id)
  */
-Datum
-queen_schedule(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_schedule)
 {
 	return schedule_one(fcinfo, "queen.schedule()", false);
 }
 
 /* queen.schedule_bytes: the same with payload bytea */
-Datum
-queen_schedule_bytes(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_schedule_bytes)
 {
 	return schedule_one(fcinfo, "queen.schedule_bytes()", true);
 }
 
 /* queen.cancel(queue, timer_key) returns text */
-Datum
-queen_cancel(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cancel)
 {
 	TimerLock lock;
 	TimerTable timers;
@@ -270,8 +262,7 @@ queen_cancel(PG_FUNCTION_ARGS)
 }
 
 /* queen.cancel_prefix(queue, prefix) returns bigint */
-Datum
-queen_cancel_prefix(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cancel_prefix)
 {
 	MemoryContext per_row;
 	Snapshot snapshot;

@@ -643,11 +643,8 @@ finish(Datum arg)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_export_queue)
-
 /* queen.export_queue(queue) returns setof text */
-Datum
-queen_export_queue(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_export_queue)
 {
 	const ReturnSetInfo *result = (const ReturnSetInfo *) fcinfo->resultinfo;
 

@@ -413,11 +413,8 @@ check_ended()
 
 const TransactionParticipant import_participant = {.flush = check_ended, .prepare = check_ended};
 
-QUEEN_FUNCTION(queen_import_queue)
-
 /* queen.import_queue(queue, lines text, append, new_ids) returns jsonb */
-Datum
-queen_import_queue(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_import_queue)
 {
 	guard_write("queen.import_queue()");
 	disk_admit(Table::messages);

@@ -59,15 +59,12 @@ with_expiry_entry(const TriggerData *trigger)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_loaded)
-
 /*
  * queen_internal.loaded(): fires before a statement that changes queues, log_partitions, log_starts, log_segments, messages,
  * log_txns, job_keys, log_timers, key_limits, handlers, log_groups or log_cursors. The last two affect neither tails nor names. Also fires before a
  * message's expiry is changed.
  */
-Datum
-queen_loaded(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_loaded)
 {
 	const TriggerData *trigger = (const TriggerData *) fcinfo->context;
 	const auto is_on = [&](const char *table) {

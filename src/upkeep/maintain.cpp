@@ -236,11 +236,8 @@ maintain_pass_over(MaintainPass *pass)
 	return true;
 }
 
-QUEEN_FUNCTION(queen_maintain)
-
 /* CALL queen.maintain() */
-Datum
-queen_maintain(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_maintain)
 {
 	MemoryContext per_step;
 	MaintainPass pass;

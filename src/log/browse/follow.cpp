@@ -492,14 +492,11 @@ catch_up(Following *following)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_follow)
-
 /*
  * queen.follow(queue, partition, containing, headers, matching, vars, after, max_rows, max_examined) returns setof
  * (partition, msg_offset, message_id, message, payload, headers, enqueued_at, missed, resume_after)
  */
-Datum
-queen_follow(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_follow)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 	Following following = {};

@@ -339,15 +339,12 @@ after_argument(const Listing *listing, Place *place)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_messages)
-
 /*
  * queen.list_messages(queue, max_rows, partition, since, until, message_ids, containing, headers, matching, vars,
  * order_by, after, max_examined) returns setof (partition, msg_offset, message_id, message, payload, headers,
  * enqueued_at, resume_after)
  */
-Datum
-queen_list_messages(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_messages)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 	/* no partition has the id 0, so these precede all messages of their time */

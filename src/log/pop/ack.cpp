@@ -226,16 +226,8 @@ ack_leases(FunctionCallInfo fcinfo, int argno, const char *what)
 	return done;
 }
 
-QUEEN_FUNCTION(queen_ack)
-QUEEN_FUNCTION(queen_ack_all)
-QUEEN_FUNCTION(queen_extend)
-QUEEN_FUNCTION(queen_extend_all)
-QUEEN_FUNCTION(queen_release)
-QUEEN_FUNCTION(queen_release_all)
-
 /* queen.ack(lease uuid, up_to bigint) returns bigint */
-Datum
-queen_ack(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_ack)
 {
 	const bool all = !has_filter(fcinfo, 1, "up_to");
 	const int64 up_to = all ? 0 : PG_GETARG_INT64(1);
@@ -253,16 +245,14 @@ queen_ack(PG_FUNCTION_ARGS)
 }
 
 /* queen.ack_all(leases uuid[]) returns bigint */
-Datum
-queen_ack_all(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_ack_all)
 {
 	guard_write("queen.ack_all()");
 	return Int64GetDatum(ack_leases(fcinfo, 0, "leases").messages);
 }
 
 /* queen.extend(lease uuid, lease_time interval) returns timestamptz */
-Datum
-queen_extend(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_extend)
 {
 	const pg_uuid_t *lease;
 	HeldLease held;
@@ -278,8 +268,7 @@ queen_extend(PG_FUNCTION_ARGS)
 }
 
 /* queen.extend_all(leases uuid[], lease_time interval) returns uuid[] */
-Datum
-queen_extend_all(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_extend_all)
 {
 	LocalArray<ListedLease> leases;
 	Datum *in_order; /* of the argument; 0 for a lease that is not held */
@@ -299,8 +288,7 @@ queen_extend_all(PG_FUNCTION_ARGS)
 }
 
 /* queen.release(lease uuid) returns boolean */
-Datum
-queen_release(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_release)
 {
 	HeldLease held;
 	bool released;
@@ -314,8 +302,7 @@ queen_release(PG_FUNCTION_ARGS)
 }
 
 /* queen.release_all(leases uuid[]) returns integer */
-Datum
-queen_release_all(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_release_all)
 {
 	int released = 0;
 

@@ -52,12 +52,8 @@ ask(FunctionCallInfo fcinfo, Right right, Asked *asked)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_hotlist_candidates)
-QUEEN_FUNCTION(queen_hotlist_reseed)
-
 /* queen.hotlist_candidates(queue, consumer_group, k) returns setof record */
-Datum
-queen_hotlist_candidates(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_hotlist_candidates)
 {
 	const uint32 k = (uint32) count_argument(fcinfo, 2, "k", 1, max_candidates);
 	Asked asked = {};
@@ -87,8 +83,7 @@ queen_hotlist_candidates(PG_FUNCTION_ARGS)
 }
 
 /* queen.hotlist_reseed(queue, consumer_group) returns boolean */
-Datum
-queen_hotlist_reseed(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_hotlist_reseed)
 {
 	Asked asked = {};
 

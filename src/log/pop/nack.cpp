@@ -167,11 +167,8 @@ lease_fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 	return outcome;
 }
 
-QUEEN_FUNCTION(queen_nack)
-
 /* queen.nack(lease uuid, msg_offset bigint, delay interval, error text, dead boolean) returns text */
-Datum
-queen_nack(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_nack)
 {
 	const pg_uuid_t *lease;
 	NackArguments args;

@@ -163,16 +163,11 @@ run(FunctionCallInfo fcinfo, Pop *pop)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_pop)
-QUEEN_FUNCTION(queen_pop_many)
-QUEEN_FUNCTION(queen_peek)
-
 /*
  * queen.pop(queue, consumer_group, max_messages, partition, max_partitions, lease_time, auto_ack, wait, ack)
  * returns setof queen.message
  */
-Datum
-queen_pop(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_pop)
 {
 	MessageSink sink;
 	Pop pop = {};
@@ -187,8 +182,7 @@ queen_pop(PG_FUNCTION_ARGS)
 }
 
 /* queen.pop_many(the same) returns setof queen.message_batch */
-Datum
-queen_pop_many(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_pop_many)
 {
 	LeaseArrays arrays;
 	Pop pop = {};
@@ -203,8 +197,7 @@ queen_pop_many(PG_FUNCTION_ARGS)
 }
 
 /* queen.peek(queue, partition, from_offset, max_messages) returns setof message */
-Datum
-queen_peek(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_peek)
 {
 	constexpr int32 peek_default_messages = 10;
 	Name queue_name = queue_argument(fcinfo, Right::consumer);

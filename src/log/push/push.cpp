@@ -187,27 +187,20 @@ look_up_keys(Jsonb *keys, const BufferedPartition *target, MemoryContext per_mes
 
 } // namespace
 
-QUEEN_FUNCTION(queen_push)
-QUEEN_FUNCTION(queen_push_bytes)
-QUEEN_FUNCTION(queen_push_batch)
-
 /* queen.push(queue, message jsonb, partition, headers, dedup_key, delay, deliver_at) returns uuid */
-Datum
-queen_push(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_push)
 {
 	return push_one(fcinfo, "queen.push()", false);
 }
 
 /* queen.push_bytes(queue, payload bytea, partition, headers, dedup_key, delay, deliver_at) returns uuid */
-Datum
-queen_push_bytes(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_push_bytes)
 {
 	return push_one(fcinfo, "queen.push_bytes()", true);
 }
 
 /* queen.push_batch(queue, messages jsonb, partition, headers, dedup_keys) returns setof uuid */
-Datum
-queen_push_batch(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_push_batch)
 {
 	BufferedPartition *target;
 	MemoryContext per_message;

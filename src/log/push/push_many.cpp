@@ -152,12 +152,8 @@ push_element(const Batch *batch, PushProgress *progress, int i, BufferedPartitio
 
 } // namespace
 
-QUEEN_FUNCTION(queen_push_many)
-QUEEN_FUNCTION(queen_check_push_many)
-
 /* queen.push_many(queue, messages text[], partitions, headers, dedup_keys, payloads, partition, dedup_window) */
-Datum
-queen_push_many(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_push_many)
 {
 	guard_push("queen.push_many()");
 	disk_admit(Table::log_segments);
@@ -201,8 +197,7 @@ queen_push_many(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.check_push_many, with the same arguments: raises what they would, before a batch is split between nodes. */
-Datum
-queen_check_push_many(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_check_push_many)
 {
 	const Batch batch = batch_arguments(fcinfo);
 	MemoryContext per_message = AllocSetContextCreate(CurrentMemoryContext, "queen push_many", ALLOCSET_DEFAULT_SIZES);

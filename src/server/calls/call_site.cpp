@@ -56,11 +56,8 @@ is_omitted(FunctionCallInfo fcinfo, int argno)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_optional)
-
 /* queen.optional(value) returns its type */
-Datum
-queen_optional(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_optional)
 {
 	fcinfo->isnull = PG_ARGISNULL(0);
 	return PG_GETARG_DATUM(0);

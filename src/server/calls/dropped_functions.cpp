@@ -42,8 +42,7 @@ raise_dropped_function(FunctionCallInfo fcinfo)
 }
 
 #define DROPPED_FUNCTION(name)          \
-	QUEEN_FUNCTION(name)                \
-	Datum name(PG_FUNCTION_ARGS)        \
+	SQL_FUNCTION(name)                  \
 	{                                   \
 		raise_dropped_function(fcinfo); \
 	}

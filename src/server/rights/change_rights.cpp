@@ -70,14 +70,8 @@ change_right(FunctionCallInfo fcinfo, const char *target)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_change_right)
-QUEEN_FUNCTION(queen_change_right_everywhere)
-QUEEN_FUNCTION(queen_lock_grants)
-QUEEN_FUNCTION(queen_run_outside_extension)
-
 /* queen.grant_producer(role, queue, queue_prefix) returns void, and its siblings */
-Datum
-queen_change_right(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_change_right)
 {
 	PreventCommandIfReadOnly("a change of rights");
 	return change_right(fcinfo, psprintf("%s.change_rights",
@@ -85,15 +79,13 @@ queen_change_right(PG_FUNCTION_ARGS)
 }
 
 /* The same in queen_cluster. */
-Datum
-queen_change_right_everywhere(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_change_right_everywhere)
 {
 	return change_right(fcinfo, "queen_proxy.change_rights_everywhere");
 }
 
 /* queen_internal.lock_grants() returns void */
-Datum
-queen_lock_grants(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_lock_grants)
 {
 	const Oid schema = get_namespace_oid("queen", false);
 	HeapTuple type;
@@ -122,8 +114,7 @@ queen_lock_grants(PG_FUNCTION_ARGS)
  * run_outside_extension(statement) returns void; strict. For install and update scripts: the server takes all that they
  * create or grant for a part of the extension, which pg_dump omits. The rights of roles are not.
  */
-Datum
-queen_run_outside_extension(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_run_outside_extension)
 {
 	const bool was_creating = creating_extension;
 

@@ -622,12 +622,8 @@ keep_visible_statistics(FunctionCallInfo fcinfo)
 	return (Datum) 0;
 }
 
-QUEEN_FUNCTION(queen_has_right)
-QUEEN_FUNCTION(queen_list_reader_rights)
-
 /* queen.has_right(right_of, queue, options) returns boolean */
-Datum
-queen_has_right(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_has_right)
 {
 	const char *asked = name_to_cstring(name_argument(fcinfo, 0, "right_of"));
 	const Name queue = PG_ARGISNULL(1) ? Name{} : name_argument(fcinfo, 1, "queue");
@@ -654,8 +650,7 @@ queen_has_right(PG_FUNCTION_ARGS)
 }
 
 /* queen.list_reader_rights(options) returns setof text */
-Datum
-queen_list_reader_rights(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_reader_rights)
 {
 	check_no_options(fcinfo);
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);

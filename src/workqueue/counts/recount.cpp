@@ -184,14 +184,8 @@ recount_repair(int64 log_id, bool wait, int64 *repaired)
 	return hold != RecountLock::busy;
 }
 
-QUEEN_FUNCTION(queen_rollup_drift)
-QUEEN_FUNCTION(queen_rollup_rebuild)
-QUEEN_FUNCTION(queen_rollup_mend)
-QUEEN_FUNCTION(queen_rollup_mend_row)
-
 /* queen_internal.rollup_drift() returns setof (log_id, priority, shard, ready, in_flight) */
-Datum
-queen_rollup_drift(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_rollup_drift)
 {
 	InitMaterializedSRF(fcinfo, 0);
 	for (const ShardCounts &drift : measure(all_logs))
@@ -200,8 +194,7 @@ queen_rollup_drift(PG_FUNCTION_ARGS)
 }
 
 /* queen.rollup_rebuild(queue text) returns bigint */
-Datum
-queen_rollup_rebuild(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_rollup_rebuild)
 {
 	int64 log_id = all_logs;
 	int64 repaired;
@@ -221,8 +214,7 @@ queen_rollup_rebuild(PG_FUNCTION_ARGS)
 }
 
 /* queen_internal.rollup_mend(log_id bigint) returns boolean: part of queen.verify(); false if no queue has this log */
-Datum
-queen_rollup_mend(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_rollup_mend)
 {
 	/*
 	 * A query's first call repairs everything; otherwise each of its rows would count a queue, and all rows of counts,
@@ -254,8 +246,7 @@ queen_rollup_mend(PG_FUNCTION_ARGS)
 }
 
 /* queen_internal.rollup_mend_row(log_id bigint, priority bigint, shard bigint) returns boolean: part of queen.verify() */
-Datum
-queen_rollup_mend_row(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_rollup_mend_row)
 {
 	static const char *const names[] = {"log_id", "priority", "shard"};
 	int64 log_id;

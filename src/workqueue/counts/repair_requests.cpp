@@ -195,11 +195,8 @@ repair_request_step()
 	return false;
 }
 
-QUEEN_FUNCTION(queen_stat_rollup)
-
 /* queen_internal.stat_rollup() returns record; null without shared memory */
-Datum
-queen_stat_rollup(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_rollup)
 {
 	Totals totals;
 

@@ -72,11 +72,8 @@ check_caller(FunctionCallInfo fcinfo)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_counted)
-
 /* queen_internal.counted(): after each statement; on a replica after each row, as apply workers fire no statement triggers */
-Datum
-queen_counted(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_counted)
 {
 	const TriggerData *trigger = (const TriggerData *) fcinfo->context;
 	Oid install_id;

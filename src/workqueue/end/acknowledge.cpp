@@ -69,34 +69,22 @@ for_batch(FunctionCallInfo fcinfo, std::span<JobVerdict> verdicts)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_change_visibility)
-QUEEN_FUNCTION(queen_complete)
-QUEEN_FUNCTION(queen_complete_batch)
-QUEEN_FUNCTION(queen_fail)
-QUEEN_FUNCTION(queen_postpone)
-QUEEN_FUNCTION(queen_requeue)
-QUEEN_FUNCTION(queen_requeue_batch)
-QUEEN_FUNCTION(queen_retry)
-
 /* queen.requeue(message_id uuid, receipt uuid) returns boolean */
-Datum
-queen_requeue(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_requeue)
 {
 	guard_write("queen.requeue()");
 	return for_one(fcinfo, DeliveryEnd::requeue);
 }
 
 /* queen.requeue_batch(message_ids uuid[], receipts uuid[]) returns setof boolean */
-Datum
-queen_requeue_batch(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_requeue_batch)
 {
 	guard_write("queen.requeue_batch()");
 	return for_batch(fcinfo, verdicts_argument(fcinfo, 0, DeliveryEnd::requeue));
 }
 
 /* queen.change_visibility(message_id uuid, receipt uuid, visibility interval) returns timestamptz */
-Datum
-queen_change_visibility(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_change_visibility)
 {
 	const pg_uuid_t *message_id;
 	const pg_uuid_t *receipt;
@@ -130,16 +118,14 @@ queen_change_visibility(PG_FUNCTION_ARGS)
 }
 
 /* queen.complete(message_id uuid, receipt uuid, result jsonb) returns boolean */
-Datum
-queen_complete(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_complete)
 {
 	guard_write("queen.complete()");
 	return for_one(fcinfo, DeliveryEnd::complete, detail_argument(fcinfo, 2));
 }
 
 /* queen.complete_batch(message_ids uuid[], receipts uuid[], results jsonb[]) returns setof boolean */
-Datum
-queen_complete_batch(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_complete_batch)
 {
 	guard_write("queen.complete_batch()");
 
@@ -150,16 +136,14 @@ queen_complete_batch(PG_FUNCTION_ARGS)
 }
 
 /* queen.retry(message_id uuid, receipt uuid, delay interval, error text) returns boolean */
-Datum
-queen_retry(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_retry)
 {
 	guard_write("queen.retry()");
 	return for_one(fcinfo, DeliveryEnd::retry, detail_argument(fcinfo, 3), delay_argument(fcinfo, 2));
 }
 
 /* queen.postpone(message_id uuid, receipt uuid, delay interval) returns boolean */
-Datum
-queen_postpone(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_postpone)
 {
 	guard_write("queen.postpone()");
 	if (PG_ARGISNULL(2))
@@ -168,8 +152,7 @@ queen_postpone(PG_FUNCTION_ARGS)
 }
 
 /* queen.fail(message_id uuid, receipt uuid, error text) returns boolean */
-Datum
-queen_fail(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_fail)
 {
 	guard_write("queen.fail()");
 	return for_one(fcinfo, DeliveryEnd::fail, detail_argument(fcinfo, 2));

@@ -283,11 +283,8 @@ add_other_waits(LocalArray<Wait> *waits, Jsonb *also)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_await_step)
-
 /* queen.await_step(message_id, receipt, step, timeout, options) returns (outcome, result) */
-Datum
-queen_await_step(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_await_step)
 {
 	NullableDatum options[option_count];
 	LocalArray<Wait> all = {};

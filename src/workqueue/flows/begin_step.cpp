@@ -139,12 +139,8 @@ begin(RunningJob *running, const Beginning &beginning)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_begin_step)
-QUEEN_FUNCTION(queen_had_passed)
-
 /* queen.begin_step(message_id, receipt, step, options) returns text */
-Datum
-queen_begin_step(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_begin_step)
 {
 	RunningJob running;
 
@@ -158,8 +154,7 @@ queen_begin_step(PG_FUNCTION_ARGS)
 }
 
 /* queen.had_passed(message_id, receipt, name, options) returns boolean */
-Datum
-queen_had_passed(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_had_passed)
 {
 	constexpr JsonField fields[] = {{"replaying", BOOLOID}};
 	NullableDatum replaying;

@@ -241,12 +241,8 @@ put_earlier_children(FunctionCallInfo fcinfo, const JobStep &step)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_enqueue_flow)
-QUEEN_FUNCTION(queen_enqueue_children)
-
 /* queen.enqueue_flow(jobs, options) returns setof (name, message_id, queue, duplicate) */
-Datum
-queen_enqueue_flow(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_enqueue_flow)
 {
 	constexpr JsonField option_fields[] = {{"duplicates", TEXTOID}};
 	NullableDatum duplicates;
@@ -263,8 +259,7 @@ queen_enqueue_flow(PG_FUNCTION_ARGS)
 }
 
 /* queen.enqueue_children(message_id, receipt, step, jobs, options) returns the same */
-Datum
-queen_enqueue_children(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_enqueue_children)
 {
 	constexpr JsonField option_fields[] = {{"on_failure", TEXTOID}, {"cancellable", BOOLOID}};
 	NullableDatum options[std::size(option_fields)];

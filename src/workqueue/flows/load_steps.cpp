@@ -104,11 +104,8 @@ write_steps(JsonWriter *out, const JobRef &job)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_load_steps)
-
 /* queen.load_steps(message_id, receipt, options) returns json */
-Datum
-queen_load_steps(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_load_steps)
 {
 	RunningJob running;
 	JsonWriter out;

@@ -33,12 +33,8 @@ next_step_of(Jsonb *next)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_save_step)
-QUEEN_FUNCTION(queen_step_key)
-
 /* queen.save_step(message_id, receipt, step, result, options) returns boolean */
-Datum
-queen_save_step(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_save_step)
 {
 	constexpr JsonField fields[] = {
 		{"reset_attempts", BOOLOID}, {"failure", INT4OID}, {"next", JSONBOID}, {"aside", BOOLOID}};
@@ -84,8 +80,7 @@ queen_save_step(PG_FUNCTION_ARGS)
 }
 
 /* queen.step_key(idempotency_key, step, options) returns uuid */
-Datum
-queen_step_key(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_step_key)
 {
 	if (PG_ARGISNULL(0))
 		raise_null_argument("idempotency_key");

@@ -401,26 +401,17 @@ new_job_add(PutTarget *target, const Entrance &entrance, DelayedWriter *delayed,
 	return true;
 }
 
-QUEEN_FUNCTION(queen_enqueue)
-QUEEN_FUNCTION(queen_enqueue_bytes)
-QUEEN_FUNCTION(queen_enqueue_batch)
-QUEEN_FUNCTION(queen_enqueue_many)
-QUEEN_FUNCTION(queen_enqueue_array)
-QUEEN_FUNCTION(queen_check_job)
-
 /*
  * queen.enqueue(queue, message jsonb, priority, ttl, headers, delay, deliver_at, key, dedup_key, on_duplicate, type,
  * max_attempts, dedup_window) returns uuid
  */
-Datum
-queen_enqueue(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_enqueue)
 {
 	return enqueue_one(fcinfo, "queen.enqueue()", false);
 }
 
 /* queen.enqueue_bytes: the same with payload bytea, and max_attempts before type */
-Datum
-queen_enqueue_bytes(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_enqueue_bytes)
 {
 	LOCAL_FCINFO(ordered, job_args);
 
@@ -432,8 +423,7 @@ queen_enqueue_bytes(PG_FUNCTION_ARGS)
 }
 
 /* queen.enqueue_batch(queue, messages jsonb, priority, ttl, key, keys, dedup_keys, on_duplicate) returns setof uuid */
-Datum
-queen_enqueue_batch(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_enqueue_batch)
 {
 	NewJob common = {};
 
@@ -473,8 +463,7 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 }
 
 /* queen.enqueue_many(queue, jobs jsonb) returns setof (message_id, duplicate) */
-Datum
-queen_enqueue_many(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_enqueue_many)
 {
 	guard_write("queen.enqueue_many()");
 	disk_admit(Table::messages);
@@ -511,8 +500,7 @@ queen_enqueue_many(PG_FUNCTION_ARGS)
  * queen.enqueue_array(queue, messages text[], keys, headers, dedup_keys, payloads bytea[], key, priority, ttl, delay,
  * deliver_at, on_duplicate, max_attempts, type, dedup_window) returns uuid[]
  */
-Datum
-queen_enqueue_array(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_enqueue_array)
 {
 	guard_write("queen.enqueue_array()");
 	disk_admit(Table::messages);
@@ -571,8 +559,7 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.check_job(the arguments of queen.enqueue) returns void: what a proxy can refuse without a node. */
-Datum
-queen_check_job(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_check_job)
 {
 	/* the node checks the privilege */
 	const Entrance entrance = {GetUserId(), name_argument(fcinfo, 0, "queue")};

@@ -486,11 +486,8 @@ results_purge(const pg_uuid_t *tenant, const core::Uuid &id, Datum headers)
 		job_results_purge(tenant, id_of_purge(GetCurrentTimestamp()), headers);
 }
 
-QUEEN_FUNCTION(queen_write_results)
-
 /* queen.write_results(writes, options) returns void */
-Datum
-queen_write_results(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_write_results)
 {
 	ResultWriter writer = {*setting_tenant()};
 

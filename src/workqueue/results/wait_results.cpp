@@ -201,11 +201,8 @@ wait_for_results(ResultWait *wait, int64 timeout)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_wait_results)
-
 /* CALL queen.wait_results(queue, ids, versions, timeout, options, INOUT results) */
-Datum
-queen_wait_results(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_wait_results)
 {
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	TupleDesc type = result_row_type(fcinfo);

@@ -144,12 +144,8 @@ dequeue_call(FunctionCallInfo fcinfo, const char *function, DeliveryForm form)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_dequeue)
-QUEEN_FUNCTION(queen_dequeue_many)
-
 /* queen.dequeue(queue, max_messages, visibility, wait) returns setof queen.delivery */
-Datum
-queen_dequeue(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_dequeue)
 {
 	return dequeue_call(fcinfo, "queen.dequeue()", DeliveryForm::delivery);
 }
@@ -158,8 +154,7 @@ queen_dequeue(PG_FUNCTION_ARGS)
  * queen.dequeue_many(queue, max_messages, visibility, wait, message_ids, receipts, results)
  * returns setof record
  */
-Datum
-queen_dequeue_many(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_dequeue_many)
 {
 	return dequeue_call(fcinfo, "queen.dequeue_many()", DeliveryForm::json);
 }
