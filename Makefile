@@ -258,7 +258,7 @@ build/obj/core/%.o: $(here)/src/core/%.cpp build/flags
 
 # Parsing these headers is most of the work for each file, so they are precompiled.
 pch = build/obj/precompiled.h
-pch_text = printf '\#include <%s>\n' algorithm atomic bit string_view tuple server/pg.h
+pch_text = printf '\#include <%s>\n' server/pg.h
 pch_inputs = build/flags $(here)/src/server/pg.h $(here)/src/server/compat.h
 
 # Rewritten when the compiler or any header changes. Times of files do not tell: packages install theirs with old ones.

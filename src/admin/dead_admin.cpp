@@ -8,6 +8,7 @@
 #include "message/paging.h"
 #include "queue/priorities.h"
 #include "server/calls/result_rows.h"
+#include "server/memory/row_context.h"
 #include "server/rights/guards.h"
 #include "server/transactions/audit.h"
 #include "workqueue/end/cleaner.h"
@@ -173,13 +174,10 @@ SQL_FUNCTION(queen_search_dead)
 
 	search_open(&search, fcinfo);
 	for (; !search.page.is_full() && search_next(&search); search.page.rows++)
-	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-
-		put_letter(fcinfo, search.scan.slot, position_text(position_kind, {search.examined_to, search.page.selection}));
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	}
+		with_row_context(per_row, [&] {
+			put_letter(fcinfo, search.scan.slot,
+					   position_text(position_kind, {search.examined_to, search.page.selection}));
+		});
 	MemoryContextDelete(per_row);
 	return search_close(&search, fcinfo);
 }

@@ -159,15 +159,14 @@ dead_order_close(DeadOrder *order)
 			appendStringInfo(&calls, " SELECT queen.seek(%s, %s, %lld, partition => %s);", queue,
 							 quote_literal_cstr(group.row.name), (long long) group.offset,
 							 quote_literal_cstr(group.partition));
-	ereport(ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("retried events of queue \"%s\" would arrive after newer ones", order->log.queue.name),
-			 errdetail("A consumer that keeps the latest state would overwrite it with an older one."),
-			 calls.len > 0 ? errhint("To deliver them in order, followed again by the newer ones, replay:%s"
-									 " If their order does not matter, pass out_of_order => true.",
-									 calls.data)
-						   : errhint("A replay cannot restore the order, since the log no longer has these events."
-									 " If it does not matter, pass out_of_order => true.")));
+	raise_wrong_state(errmsg("retried events of queue \"%s\" would arrive after newer ones", order->log.queue.name),
+					  errdetail("A consumer that keeps the latest state would overwrite it with an older one."),
+					  calls.len > 0
+						  ? errhint("To deliver them in order, followed again by the newer ones, replay:%s"
+									" If their order does not matter, pass out_of_order => true.",
+									calls.data)
+						  : errhint("A replay cannot restore the order, since the log no longer has these events."
+									" If it does not matter, pass out_of_order => true."));
 }
 
 } // namespace queen

@@ -5,8 +5,6 @@
  */
 #include "admin/dead_selection.h"
 
-#include <algorithm>
-
 #include "log/catalog/groups.h"
 #include "message/causes.h"
 #include "queue/node.h"
@@ -57,12 +55,6 @@ selection_of_queue(FunctionCallInfo fcinfo, bool changes)
 	return selection;
 }
 
-std::string_view
-view_of(const text *value)
-{
-	return {VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)};
-}
-
 /* A criterion for the other kind of queue would silently select nothing. */
 void
 check_kind(const DeadSelection *selection)
@@ -78,22 +70,12 @@ check_kind(const DeadSelection *selection)
 }
 
 void
-choose_ids(DeadChoice *choice, ArrayType *array)
+choose_ids(DeadChoice *choice, std::span<const Datum> elements)
 {
-	Datum *elements;
-	bool *nulls;
-	int count;
+	const Size count = elements.size();
+	int64 *ids = (int64 *) palloc(sizeof(int64) * count);
 
-	deconstruct_array(array, INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE, &elements, &nulls, &count);
-
-	int64 *ids = (int64 *) palloc(sizeof(int64) * (Size) Max(count, 1));
-
-	for (int i = 0; i < count; i++)
-	{
-		if (nulls[i])
-			raise_null_argument("an element of dead_ids");
-		ids[i] = DatumGetInt64(elements[i]);
-	}
+	std::ranges::transform(elements, ids, [](Datum id) { return DatumGetInt64(id); });
 	std::sort(ids, ids + count);
 	choice->has_ids = true;
 	choice->id_count = (int) (std::unique(ids, ids + count) - ids);
@@ -117,13 +99,12 @@ dead_selection_arguments(FunctionCallInfo fcinfo, int ids_arg, bool changes)
 	if (given(arg_cause, "cause"))
 		selection.cause = name_from_cstring(text_to_cstring(PG_GETARG_TEXT_PP(arg_cause)));
 	if (selection.cause.data != nullptr && selection.cause.size == 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cause must not be empty"),
-						errhint("Pass a cause that queen.list_dead_causes() has returned.")));
+		raise_invalid(errmsg("cause must not be empty"),
+					  errhint("Pass a cause that queen.list_dead_causes() has returned."));
 	if (given(arg_error, "error"))
 		selection.error = PG_GETARG_TEXT_PP(arg_error);
-	if (changes && selection.error != nullptr && view_of(selection.error).empty())
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("error must not be empty"),
-						errhint("%s", everything_hint)));
+	if (changes && selection.error != nullptr && VARSIZE_ANY_EXHDR(selection.error) == 0)
+		raise_invalid(errmsg("error must not be empty"), errhint("%s", everything_hint));
 	selection.choice.has_group = given(arg_group, "consumer_group");
 	if (selection.choice.has_group)
 		selection.choice.group = name_argument(fcinfo, arg_group, "consumer_group");
@@ -140,10 +121,9 @@ dead_selection_arguments(FunctionCallInfo fcinfo, int ids_arg, bool changes)
 	if (given(arg_before, "before"))
 		selection.before = PG_GETARG_TIMESTAMPTZ(arg_before);
 	if (given(ids_arg, "dead_ids"))
-		choose_ids(&selection.choice, PG_GETARG_ARRAYTYPE_P(ids_arg));
+		choose_ids(&selection.choice, elements_argument(fcinfo, ids_arg, "dead_ids"));
 	if (changes && !any && !selection.filter.is_given)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("no criterion for dead letters is given"),
-						errhint("%s", everything_hint)));
+		raise_invalid(errmsg("no criterion for dead letters is given"), errhint("%s", everything_hint));
 	check_kind(&selection);
 	return selection;
 }

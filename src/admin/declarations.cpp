@@ -5,8 +5,6 @@
  */
 #include "admin/declarations.h"
 
-#include <algorithm>
-
 #include "hotlist/xact_notes.h"
 #include "server/calls/json.h"
 #include "server/transactions/audit.h"
@@ -148,10 +146,8 @@ declaration_begin(QueueRow *row, Oid role)
 bool
 declaration_is_own(const QueueRow *row)
 {
-	const JsonbValue *name = jsonb_member(queue_extra(row, declared_by_extra), "role");
-	const Oid role = name != nullptr && name->type == jbvString
-						 ? get_role_oid(pnstrdup(name->val.string.val, (Size) name->val.string.len), true)
-						 : InvalidOid;
+	const char *name = jsonb_cstring(queue_extra(row, declared_by_extra), "role");
+	const Oid role = name != nullptr ? get_role_oid(name, true) : InvalidOid;
 
 	return OidIsValid(role) && has_privs_of_role(GetUserId(), role);
 }
@@ -246,15 +242,11 @@ declaration_set_defaults(QueueRow *row, Jsonb *defaults)
 void
 declaration_store_defaults(Name queue, QueueRow row, Jsonb *defaults)
 {
-	QueueTable queues;
-
 	if (defaults == nullptr || !declaration_set_defaults(&row, defaults))
 		return;
-	queue_table_open(&queues, RowExclusiveLock);
-	if (queue_lock(&queues, setting_tenant(), queue, &row) && row.kind == QueueKind::work &&
+	if (queue_lock(setting_tenant(), queue, &row) && row.kind == QueueKind::work &&
 		declaration_set_defaults(&row, defaults))
-		queue_write_options(&queues, &row);
-	queue_table_close(&queues);
+		queue_write_options(&row);
 }
 
 const char *
@@ -266,12 +258,12 @@ declaration_source(const QueueRow *row, const char *name)
 }
 
 void
-queue_write_options(QueueTable *queues, QueueRow *row)
+queue_write_options(QueueRow *row)
 {
 	QueueRow before;
-	const bool found = queue_find_by_id(queues, row->queue_id, &before);
+	const bool found = queue_find_by_id(row->queue_id, &before);
 
-	queue_write_locked(queues, row);
+	queue_write_locked(row);
 	/* a new queue has nothing to lose */
 	if (found && !(before.own && before.created_at >= GetCurrentTransactionStartTimestamp()))
 		audit_shorter_retention(&before, row);

@@ -37,7 +37,7 @@ void declaration_store_defaults(Name queue, QueueRow row, Jsonb *defaults);
 const char *declaration_source(const QueueRow *row, const char *name);
 
 /* Write a locked row whose options have changed, and tell those who wait. */
-void queue_write_options(QueueTable *queues, QueueRow *row);
+void queue_write_options(QueueRow *row);
 
 } // namespace queen
 

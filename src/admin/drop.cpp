@@ -22,7 +22,6 @@
 #include "queue/drop_lock.h"
 #include "queue/event_counts.h"
 #include "queue/queues.h"
-#include "server/calls/errors.h"
 #include "server/memory/containers.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -235,13 +234,10 @@ end_jobs(const QueueRow *queue, JobEnd end)
 bool
 queue_drop(const pg_uuid_t *tenant, Name name)
 {
-	QueueTable queues;
 	QueueRow queue;
 	bool found;
 
-	queue_table_open(&queues, RowExclusiveLock);
-	found = queue_delete(&queues, tenant, name, &queue);
-	queue_table_close(&queues);
+	found = queue_delete(tenant, name, &queue);
 	if (found)
 	{
 		wait_for_writers(&queue);
@@ -289,15 +285,12 @@ SQL_FUNCTION(queen_drop_queue)
 SQL_FUNCTION(queen_purge_queue)
 {
 	Name name;
-	QueueTable queues;
 	QueueRow queue;
 	bool found;
 
 	guard_write("queen.purge_queue()");
 	name = queue_argument(fcinfo, Right::admin);
-	queue_table_open(&queues, RowExclusiveLock);
-	found = queue_renew_log(&queues, setting_tenant(), name, &queue);
-	queue_table_close(&queues);
+	found = queue_renew_log(setting_tenant(), name, &queue);
 	if (found)
 	{
 		wait_for_writers(&queue);

@@ -11,7 +11,6 @@
 #include "queue/queues.h"
 #include "server/calls/errors.h"
 #include "server/calls/result_rows.h"
-#include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/rewrites.h"

@@ -4,11 +4,9 @@
  * Raises. Locks only tables, and works on a standby. Reads with one snapshot. Each partition and group costs one probe
  * for the cursor and, if it lags, two for a time.
  */
-#include <algorithm>
 
 #include "log/catalog/groups.h"
 #include "log/segments/ends_walk.h"
-#include "message/failed_deliveries.h"
 #include "message/paging.h"
 #include "queue/queues.h"
 #include "server/calls/errors.h"
@@ -181,9 +179,8 @@ struct PartitionPage
 constexpr char partition_position = 'p';
 
 bool
-put_partition(const PartitionRow *partition, void *arg)
+put_partition(PartitionPage *page, const PartitionRow *partition)
 {
-	PartitionPage *page = (PartitionPage *) arg;
 	MemoryContext caller = MemoryContextSwitchTo(page->per_row);
 	const bool no_group = page->group == nullptr;
 	GroupStanding standing = {};
@@ -289,7 +286,7 @@ SQL_FUNCTION(queen_list_partitions)
 		raise_unknown_group(page.view.queue.name, group_name);
 	page.group = has_group ? &group : nullptr;
 	partitions_by_name(&page.view.walk.partitions, page.view.queue.log_id, prefix, after, page.view.snapshot,
-					   put_partition, &page);
+					   std::bind_front(put_partition, &page));
 	view_close(&page.view);
 	return (Datum) 0;
 }

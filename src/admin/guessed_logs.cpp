@@ -5,8 +5,6 @@
  */
 #include "admin/guessed_logs.h"
 
-#include <algorithm>
-
 #include "admin/drop.h"
 #include "log/catalog/groups.h"
 #include "log/catalog/partition_walk.h"
@@ -116,26 +114,23 @@ guessed_log_convert(QueueRow *row)
 {
 	const pg_uuid_t tenant = row->tenant;
 	const Name name = name_from_cstring(row->name);
-	QueueTable queues;
 
 	if (is_used_as_log(row))
 		return;
-	queue_table_open(&queues, RowExclusiveLock);
 	/* another transaction may have converted it while we waited */
-	if (queue_lock_briefly(&queues, &tenant, name, row) && queue_guessed_messages(row) >= 0 && !is_used_as_log(row))
+	if (queue_lock_briefly(&tenant, name, row) && queue_guessed_messages(row) >= 0 && !is_used_as_log(row))
 	{
 		const bool is_encrypted = row->options.encrypted;
 
 		if (!within_flush_timeout([&] { (void) queue_drop(&tenant, name); }))
 			raise_queue_locked(name);
 		if (!put_log(row))
-			return queue_table_close(&queues);
+			return;
 		if (is_encrypted)
 			(void) encryption_begin(&tenant, name);
 		audit_queue("made a work queue of", name);
 	}
-	queue_ensure(&queues, &tenant, name, true, row, QueueKind::work);
-	queue_table_close(&queues);
+	queue_ensure(&tenant, name, true, row, QueueKind::work);
 }
 
 } // namespace queen

@@ -3,10 +3,8 @@
  *
  * Raises. Locks: the queue's handlers; what creating its queue or group locks. Runs in backends.
  */
-#include <algorithm>
 
 #include "handlers/target.h"
-#include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/sql_call.h"
 #include "server/calls/uuids.h"
@@ -44,8 +42,7 @@ constexpr int32 max_batch = 10000;
 [[noreturn]] void
 raise_bad_option(const char *message, const char *hint)
 {
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s", message), errhint("%s", hint)));
-	pg_unreachable();
+	raise_invalid(errmsg("%s", message), errhint("%s", hint));
 }
 
 /* The guide of 1.4 has this option in its examples. */
@@ -170,11 +167,10 @@ check_omitted_group(const HandlerRow &row, Name name)
 	group_check_is_first(&queue, name_from_cstring(row.group));
 	for (const HandlerRow &other : handlers_read(&row.tenant, &name))
 		if (is_own_handler(other) && strcmp(handler_function_text(&other), handler_function_text(&row)) == 0)
-			ereport(ERROR,
-					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("function %s already handles group \"%s\" of queue \"%s\"", handler_function_text(&row),
-							other.group, row.queue),
-					 errhint("Pass that consumer_group to replace its handler, or 'default' to add a second one.")));
+			raise_wrong_state(
+				errmsg("function %s already handles group \"%s\" of queue \"%s\"", handler_function_text(&row),
+					   other.group, row.queue),
+				errhint("Pass that consumer_group to replace its handler, or 'default' to add a second one."));
 }
 
 } // namespace
@@ -193,8 +189,7 @@ SQL_FUNCTION(queen_declare_handler)
 	HandlerTarget target;
 	HandlerRow before;
 
-	if (PG_ARGISNULL(1))
-		raise_null_argument("handler");
+	require_argument(fcinfo, 1, "handler");
 	json_object_read(json_field_jsonb(fcinfo->args[3]), "options", handler_option_fields, options, "option");
 	check_defaults_option(options[option_defaults]);
 

@@ -5,7 +5,6 @@
  */
 #include "admin/key_limits.h"
 
-#include "limits/admission.h"
 #include "server/calls/result_rows.h"
 #include "server/memory/row_context.h"
 #include "server/rights/guards.h"
@@ -53,10 +52,8 @@ find_option(const char *name)
 	for (const KeyOption &option : key_options)
 		if (strcmp(option.name, name) == 0)
 			return option;
-	ereport(ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("unrecognized option \"%s\" of a key", excerpt(name)),
-			 errhint("Valid options are: max_in_flight_per_key, rate_limit_per_key, rate_interval_per_key.")));
-	pg_unreachable();
+	raise_invalid(errmsg("unrecognized option \"%s\" of a key", excerpt(name)),
+				  errhint("Valid options are: max_in_flight_per_key, rate_limit_per_key, rate_interval_per_key."));
 }
 
 /* Values are those of the queue's option, and 0 to hold the key. */
@@ -67,8 +64,7 @@ parse(const QueueRow *queue, const KeyOption &option, JsonbValue *value)
 
 	if (value->type == jbvNull)
 		return Override::inherited;
-	if (value->type == jbvNumeric && option.value == &Override::in_flight &&
-		DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric))) == 0)
+	if (value->type == jbvNumeric && option.value == &Override::in_flight && json_float_of(value) == 0)
 		return 0;
 	/* an array or object is refused whatever it holds, and may be too large to print */
 	const char *json = value->type != jbvBinary						   ? json_of(value)
@@ -88,9 +84,8 @@ merged(const QueueRow *queue, Override own, Jsonb *changes)
 	if (JB_ROOT_IS_SCALAR(changes) && JsonbExtractScalar(&changes->root, &scalar) && scalar.type == jbvNull)
 		return ledger::no_override;
 	if (!JB_ROOT_IS_OBJECT(changes))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("options must be a JSON object"),
-				 errhint("For example: '{\"max_in_flight_per_key\": 10}'. 'null' removes all limits of the key.")));
+		raise_invalid(errmsg("options must be a JSON object"),
+					  errhint("For example: '{\"max_in_flight_per_key\": 10}'. 'null' removes all limits of the key."));
 	jsonb_each_member(changes, [&](const char *name, JsonbValue *value) {
 		const KeyOption &option = find_option(name);
 
@@ -119,7 +114,6 @@ Override
 key_configure(Name queue_name, Name key, Jsonb *changes)
 {
 	const int64 hash = key_hash_of(key);
-	QueueTable queues;
 	QueueRow queue;
 	Override own;
 	const auto is_change = [&](bool found) {
@@ -133,19 +127,17 @@ key_configure(Name queue_name, Name key, Jsonb *changes)
 		return own != before;
 	};
 
-	queue_table_open(&queues, RowExclusiveLock);
 	/* a call that changes nothing waits for nobody */
-	if (is_change(queue_find(&queues, setting_tenant(), queue_name, &queue)) &&
-		is_change(queue_lock(&queues, setting_tenant(), queue_name, &queue)))
+	if (is_change(queue_find(setting_tenant(), queue_name, &queue)) &&
+		is_change(queue_lock(setting_tenant(), queue_name, &queue)))
 	{
 		/* every dequeue would fail, whatever its key */
 		if (shared_ledger == nullptr && own != ledger::no_override)
-			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-							errmsg("could not limit a key of queue \"%s\" because queen is not preloaded", queue.name),
-							errhint("Add queen to shared_preload_libraries.")));
-		override_store(&queues, &queue, hash, key, own);
+			raise_wrong_state(
+				errmsg("could not limit a key of queue \"%s\" because queen is not preloaded", queue.name),
+				errhint("Add queen to shared_preload_libraries."));
+		override_store(&queue, hash, key, own);
 	}
-	queue_table_close(&queues);
 	for (const KeyOption &option : key_options)
 		if (own.*option.value == Override::inherited)
 			own.*option.value = per_key_options(&queue).*option.value;
@@ -160,8 +152,7 @@ SQL_FUNCTION(queen_configure_key)
 	const Name name = queue_argument(fcinfo, Right::admin);
 	const Name key = name_argument(fcinfo, 1, "key");
 
-	if (PG_ARGISNULL(2))
-		raise_null_argument("options");
+	require_argument(fcinfo, 2, "options");
 	return key_options_jsonb(key_configure(name, key, PG_GETARG_JSONB_P(2)));
 }
 

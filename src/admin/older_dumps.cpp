@@ -1,14 +1,12 @@
 /*
- * older_dumps.cpp: privileges on functions that have moved, gained arguments, or been dropped. See older_dumps.h.
+ * older_dumps.cpp: privileges on functions that have moved, gained arguments, or been dropped. See statements.h.
  *
  * Until 1.4, PUBLIC could call stat_queue_states and stat_group_states, and the privileges of stat_queues and
  * stat_groups decided. So those are carried over, and what such a dump says about the first two is skipped.
  *
  * Raises. Locks: ShareUpdateExclusiveLock on the schema queen_internal. Runs in backends.
  */
-#include "admin/older_dumps.h"
-
-#include <string_view>
+#include "admin/statements.h"
 
 #include "server/calls/dropped_functions.h"
 #include "server/calls/sql_call.h"

@@ -18,16 +18,11 @@ static Datum
 set_paused(FunctionCallInfo fcinfo, bool paused)
 {
 	Name queue_name = queue_argument(fcinfo, Right::admin);
-	QueueTable queues;
 	QueueRow queue;
 	bool changed;
 
 	if (!has_filter(fcinfo, 1, "consumer_group"))
-	{
-		queue_table_open(&queues, RowExclusiveLock);
-		changed = queue_set_paused(&queues, setting_tenant(), queue_name, paused);
-		queue_table_close(&queues);
-	}
+		changed = queue_set_paused(setting_tenant(), queue_name, paused);
 	else
 	{
 		Name group_name = name_argument(fcinfo, 1, "consumer_group");

@@ -5,6 +5,7 @@
  */
 #include "admin/publications.h"
 
+#include "server/catalog_scan.h"
 #include "server/transactions/subtransaction.h"
 
 namespace queen
@@ -38,18 +39,6 @@ constexpr const char *published_tables = R"(
 		-- a publication of all tables lists only its exceptions
 		AND (p.puballtables <> (r.oid IS NOT NULL) OR n.oid IS NOT NULL)
 	ORDER BY 1, 2)";
-
-bool
-has_publications()
-{
-	Relation catalog = table_open(PublicationRelationId, AccessShareLock);
-	SysScanDesc scan = systable_beginscan(catalog, InvalidOid, false, nullptr, 0, nullptr);
-	const bool found = systable_getnext(scan) != nullptr;
-
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
-	return found;
-}
 
 /* Why the executor would refuse to change the table's rows, or null. Our own writes go on, or the queues would stop. */
 const char *
@@ -106,8 +95,10 @@ publication_hazards(const char *publication)
 	const MemoryContext caller = CurrentMemoryContext;
 	LocalArray<PublicationHazard> hazards = {};
 	const char *last_implied = "";
+	bool has_publications = false;
 
-	if (!has_publications())
+	catalog_each(PublicationRelationId, InvalidOid, {}, [&](HeapTuple, TupleDesc) { has_publications = true; });
+	if (!has_publications)
 		return hazards;
 
 	const int settings = NewGUCNestLevel();

@@ -25,45 +25,42 @@ kind_argument(FunctionCallInfo fcinfo, int argno)
 {
 	char *kind;
 
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("kind");
+	require_argument(fcinfo, argno, "kind");
 	kind = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 	if (strcmp(kind, "work") == 0)
 		return QueueKind::work;
 	if (strcmp(kind, "log") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid queue kind \"%s\"", excerpt(kind)),
-						errhint("Valid kinds are log and work.")));
+		raise_invalid(errmsg("invalid queue kind \"%s\"", excerpt(kind)), errhint("Valid kinds are log and work."));
 	return QueueKind::log;
 }
 
 void
-ensure_kind(QueueTable *queues, Name name, QueueKind kind, bool may_create, QueueRow *row)
+ensure_kind(Name name, QueueKind kind, bool may_create, QueueRow *row)
 {
-	queue_ensure(queues, setting_tenant(), name, may_create, row, kind);
+	queue_ensure(setting_tenant(), name, may_create, row, kind);
 	/* whoever declares a log confirms a timer's guess */
 	if (kind == QueueKind::log && queue_guessed_messages(row) >= 0)
 	{
-		if (queue_lock_briefly(queues, setting_tenant(), name, row))
-			queue_set_guessed_messages(queues, row, -1);
-		queue_ensure(queues, setting_tenant(), name, may_create, row, kind);
+		if (queue_lock_briefly(setting_tenant(), name, row))
+			queue_set_guessed_messages(row, -1);
+		queue_ensure(setting_tenant(), name, may_create, row, kind);
 	}
 	queue_declare_kind(row, kind);
 }
 
 void
-configure(QueueTable *queues, Name name, Jsonb *options, QueueRow *row)
+configure(Name name, Jsonb *options, QueueRow *row)
 {
-	if (!queue_lock(queues, setting_tenant(), name, row))
+	if (!queue_lock(setting_tenant(), name, row))
 		raise_unknown_queue(name);
 	declaration_overrule(row, queue_options_edited(row, options));
-	queue_write_options(queues, row);
+	queue_write_options(row);
 }
 
 Jsonb *
 options_argument(FunctionCallInfo fcinfo, int argno)
 {
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("options");
+	require_argument(fcinfo, argno, "options");
 	return PG_GETARG_JSONB_P(argno);
 }
 
@@ -75,12 +72,12 @@ is_empty(const Jsonb *options)
 
 /* consumer is the role through which the caller may consume from the queue. Returns false if the queue has gone. */
 bool
-declare_one_queue(QueueTable *queues, Name name, QueueKind kind, Jsonb *options, Oid consumer)
+declare_one_queue(Name name, QueueKind kind, Jsonb *options, Oid consumer)
 {
 	QueueRow row;
-	const bool existed = queue_find(queues, setting_tenant(), name, &row);
+	const bool existed = queue_find(setting_tenant(), name, &row);
 
-	ensure_kind(queues, name, kind, setting_auto_create, &row);
+	ensure_kind(name, kind, setting_auto_create, &row);
 	options = queue_options_edited(&row, options);
 
 	const int64 queue_id = row.queue_id;
@@ -90,12 +87,12 @@ declare_one_queue(QueueTable *queues, Name name, QueueKind kind, Jsonb *options,
 
 	/* a call that changes nothing locks nothing, so many can start at once, and beside an open migration */
 	if (QueueRow copy = row; is_new || declaration_merge(&copy, options, may_delete, false))
-		if (!queue_lock(queues, setting_tenant(), name, &row) || row.queue_id != queue_id)
+		if (!queue_lock(setting_tenant(), name, &row) || row.queue_id != queue_id)
 			return false;
 	if (is_new)
 		declaration_begin(&row, consumer);
 	if (declaration_merge(&row, options, may_delete, true) || is_new)
-		queue_write_options(queues, &row);
+		queue_write_options(&row);
 	return true;
 }
 
@@ -105,7 +102,6 @@ declare_one_queue(QueueTable *queues, Name name, QueueKind kind, Jsonb *options,
 SQL_FUNCTION(queen_create_queue)
 {
 	Name name;
-	QueueTable queues;
 	QueueRow row;
 	QueueKind kind;
 	Jsonb *options;
@@ -114,20 +110,16 @@ SQL_FUNCTION(queen_create_queue)
 	name = queue_argument(fcinfo, Right::admin);
 	kind = kind_argument(fcinfo, 1);
 	options = options_argument(fcinfo, 2);
-	queue_table_open(&queues, RowExclusiveLock);
-	ensure_kind(&queues, name, kind, true, &row);
+	ensure_kind(name, kind, true, &row);
 	/* without options, a repeated call writes nothing */
 	if (!is_empty(options))
-		configure(&queues, name, options, &row);
-	queue_table_close(&queues);
+		configure(name, options, &row);
 	PG_RETURN_VOID();
 }
 
 /* queen.declare_queue(queue, kind, options jsonb) returns void */
 SQL_FUNCTION(queen_declare_queue)
 {
-	QueueTable queues;
-
 	guard_write("queen.declare_queue()");
 
 	const Name name = queue_argument(fcinfo, Right::producer);
@@ -139,10 +131,8 @@ SQL_FUNCTION(queen_declare_queue)
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 						errmsg("permission denied to declare options of queue \"%s\"", name_to_cstring(name)),
 						errdetail("That needs the rights of a producer and of a consumer, for all consumer groups.")));
-	queue_table_open(&queues, RowExclusiveLock);
-	while (!declare_one_queue(&queues, name, kind, options, consumer))
+	while (!declare_one_queue(name, kind, options, consumer))
 		CHECK_FOR_INTERRUPTS();
-	queue_table_close(&queues);
 	PG_RETURN_VOID();
 }
 
@@ -155,7 +145,6 @@ SQL_FUNCTION(queen_node_settle_kind)
 	const Name name = name_argument(fcinfo, 0, "queue");
 	const char *routine = name_to_cstring(name_argument(fcinfo, 2, "routine"));
 	bool creates = false;
-	QueueTable queues;
 	QueueRow row;
 
 	guard_write("queen_node.settle_kind()");
@@ -168,9 +157,7 @@ SQL_FUNCTION(queen_node_settle_kind)
 	{
 		if (PG_ARGISNULL(1) || !setting_auto_create)
 			PG_RETURN_NULL();
-		queue_table_open(&queues, RowExclusiveLock);
-		queue_ensure(&queues, setting_tenant(), name, true, &row, kind_argument(fcinfo, 1));
-		queue_table_close(&queues);
+		queue_ensure(setting_tenant(), name, true, &row, kind_argument(fcinfo, 1));
 	}
 	return row.values[queue_col_kind];
 }
@@ -179,14 +166,11 @@ SQL_FUNCTION(queen_node_settle_kind)
 SQL_FUNCTION(queen_configure)
 {
 	Name name;
-	QueueTable queues;
 	QueueRow row;
 
 	guard_write("queen.configure()");
 	name = queue_argument(fcinfo, Right::admin);
-	queue_table_open(&queues, RowExclusiveLock);
-	configure(&queues, name, options_argument(fcinfo, 1), &row);
-	queue_table_close(&queues);
+	configure(name, options_argument(fcinfo, 1), &row);
 	return queue_options_jsonb(&row);
 }
 
@@ -199,8 +183,7 @@ SQL_FUNCTION(queen_list_options)
 	QueueRow row;
 
 	if (!PG_ARGISNULL(2) && !is_empty(PG_GETARG_JSONB_P(2)))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("queen.list_options() has no options"),
-						errhint("Leave out the argument options.")));
+		raise_invalid(errmsg("queen.list_options() has no options"), errhint("Leave out the argument options."));
 	queue_get(setting_tenant(), name, &row);
 	if (!PG_ARGISNULL(1))
 	{

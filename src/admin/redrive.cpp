@@ -3,7 +3,6 @@
  *
  * Raises. Waits for an erasure, locks the queue's row, and waits for seeks; then waits for and locks the letters, in dead_id order.
  */
-#include <algorithm>
 
 #include "admin/dead_order.h"
 #include "admin/dead_selection.h"
@@ -51,20 +50,17 @@ bool
 hold_queue(DeadChoice *choice, QueueRow *queue)
 {
 	bool wanted = true;
-	QueueTable queues;
 	QueueKind kind;
 
-	queue_table_open(&queues, RowExclusiveLock);
-	while (wanted && !queue_hold(&queues, choice->tenant, choice->queue, queue))
+	while (wanted && !queue_hold(choice->tenant, choice->queue, queue))
 	{
 		if (!setting_auto_create || !dead_letters_wait_for(choice->tenant, choice->queue))
 			raise_queue_not_found(choice->queue);
 		choice->queue_id = dead_of_no_queue;
 		wanted = dead_letters_any(choice, &kind);
 		if (wanted)
-			queue_ensure(&queues, choice->tenant, choice->queue, true, queue, kind);
+			queue_ensure(choice->tenant, choice->queue, true, queue, kind);
 	}
-	queue_table_close(&queues);
 	if (wanted)
 		choice->queue_id = queue->queue_id;
 	return wanted;
@@ -103,12 +99,6 @@ is_same_message(const Letter *a, const Letter *b)
 	return strcmp(a->partition, b->partition) == 0 && a->message_id == b->message_id;
 }
 
-char *
-text_of(TupleTableSlot *slot, DeadColumn which)
-{
-	return slot->tts_isnull[which] ? nullptr : TextDatumGetCString(slot->tts_values[which]);
-}
-
 Letter
 letter_of(TupleTableSlot *slot)
 {
@@ -119,9 +109,9 @@ letter_of(TupleTableSlot *slot)
 	kind = TextDatumGetCString(slot_datum(slot, dead_col_kind));
 	letter.dead_id = slot_int8(slot, dead_col_dead_id);
 	letter.tid = slot->tts_tid;
-	letter.partition = text_of(slot, dead_col_partition);
-	letter.group = text_of(slot, dead_col_consumer_group);
-	letter.timer_key = text_of(slot, dead_col_timer_key);
+	letter.partition = slot_cstring(slot, dead_col_partition);
+	letter.group = slot_cstring(slot, dead_col_consumer_group);
+	letter.timer_key = slot_cstring(slot, dead_col_timer_key);
 	letter.message_id = uuid_from_datum(slot_datum(slot, dead_col_message_id));
 	if (!slot->tts_isnull[dead_col_msg_offset])
 		letter.msg_offset = slot_int8(slot, dead_col_msg_offset);

@@ -70,7 +70,6 @@ SQL_FUNCTION(queen_retry_blocked)
 								snapshot);
 	while (const PartitionRow *row = partition_walk_next(&walk))
 	{
-		CHECK_FOR_INTERRUPTS();
 		count += end_delay(&moves, row->partition_id, snapshot);
 		era_release_snapshot(&moves.cursors);
 	}

@@ -6,16 +6,13 @@
  */
 #include "message/erase_lock.h"
 #include "jobs/steering.h"
-#include "log/push/push_message.h"
 #include "message/entrance.h"
 #include "message/job_type.h"
-#include "server/calls/json.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "timer_store/delayed.h"
 #include "workqueue/end/ending.h"
-#include "workqueue/end/history.h"
 #include "workqueue/put/moves.h"
 #include "workqueue/rows/message_content.h"
 
@@ -51,8 +48,7 @@ correction_arguments(FunctionCallInfo fcinfo)
 	WorkMessage correction = {};
 
 	if (!PG_ARGISNULL(arg_new_message) && !PG_ARGISNULL(arg_new_payload))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("both message and payload are given"),
-						errhint("A job holds either JSON or bytes.")));
+		raise_invalid(errmsg("both message and payload are given"), errhint("A job holds either JSON or bytes."));
 	correction.raw = !PG_ARGISNULL(arg_new_payload);
 	if (!PG_ARGISNULL(arg_new_message) || correction.raw)
 		correction.content = PointerGetDatum(PG_GETARG_VARLENA_P(correction.raw ? arg_new_payload : arg_new_message));
@@ -263,9 +259,9 @@ postpone(const Run *run, MessageRow *row)
 	row->returns.requeued = false;
 	message_put_off(row, run->delay);
 	if (row->expires_at <= row->visible_at)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("job would expire before the delay ends"),
-						errdetail("Its time to live ends at %s.", timestamptz_to_str(row->expires_at)),
-						errhint("Pass a shorter delay.")));
+		raise_invalid(errmsg("job would expire before the delay ends"),
+					  errdetail("Its time to live ends at %s.", timestamptz_to_str(row->expires_at)),
+					  errhint("Pass a shorter delay."));
 }
 
 void

@@ -13,6 +13,7 @@
 #include "log/segments/starts.h"
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
+#include "server/calls/json.h"
 #include "server/rights/guards.h"
 #include "server/tables/era_batch.h"
 #include "server/transactions/audit.h"
@@ -182,12 +183,11 @@ void
 refuse_skipping(const Seek *seek)
 {
 	if (seek->to == SeekTo::time && seek->moved_forward && seek->at < GetCurrentTransactionStartTimestamp())
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("consumer group \"%s\" of queue \"%s\" has not completed all messages before %s",
-						seek->moves.group.name, seek->moves.queue.name, timestamptz_to_str(seek->at)),
-				 errdetail("The seek would skip them."),
-				 errhint("Seek to an earlier time, or in single partitions. To skip them, pass allow_gap => true.")));
+		raise_wrong_state(
+			errmsg("consumer group \"%s\" of queue \"%s\" has not completed all messages before %s",
+				   seek->moves.group.name, seek->moves.queue.name, timestamptz_to_str(seek->at)),
+			errdetail("The seek would skip them."),
+			errhint("Seek to an earlier time, or in single partitions. To skip them, pass allow_gap => true."));
 }
 
 /* Read the arguments queue, consumer_group, partition and allow_gap, and move the cursors. */
@@ -203,10 +203,9 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 	cursor_moves_open(&seek->moves, fcinfo, hint_for_seek);
 	/* a time and the end mean the same in all partitions, but an offset was meant for one */
 	if (!pinned && seek->offset != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("msg_offset %lld needs a partition", (long long) seek->offset),
-						errdetail("Each partition has its own offsets."),
-						errhint("Pass the partition, or move all of them with queen.seek_to_time().")));
+		raise_invalid(errmsg("msg_offset %lld needs a partition", (long long) seek->offset),
+					  errdetail("Each partition has its own offsets."),
+					  errhint("Pass the partition, or move all of them with queen.seek_to_time()."));
 	/* a copy that appeared after the replay had found its end would be delivered, too */
 	lock_wait(replay_lock_tag(queue->queue_id), RowExclusiveLock);
 	snapshot = register_latest_snapshot();
@@ -234,7 +233,7 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 		refuse_skipping(seek);
 	}
 	if (seek->moved_forward)
-		audit_queue(psprintf("moved consumer group %s past messages of", audit_quote(seek->moves.group.name)),
+		audit_queue(psprintf("moved consumer group %s past messages of", json_string(seek->moves.group.name)),
 					name_from_cstring(queue->name));
 	return Int64GetDatum(count);
 }
@@ -247,14 +246,12 @@ SQL_FUNCTION(queen_seek)
 	Seek seek = {};
 
 	guard_write("queen.seek()");
-	if (PG_ARGISNULL(2))
-		raise_null_argument("msg_offset");
+	require_argument(fcinfo, 2, "msg_offset");
 	seek.to = SeekTo::offset;
 	seek.offset = PG_GETARG_INT64(2);
 	if (seek.offset < 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("msg_offset %lld is out of range", (long long) seek.offset), errhint("Offsets begin at 0.")));
+		raise_invalid(errmsg("msg_offset %lld is out of range", (long long) seek.offset),
+					  errhint("Offsets begin at 0."));
 	return run(fcinfo, 3, &seek);
 }
 
@@ -264,8 +261,7 @@ SQL_FUNCTION(queen_seek_to_time)
 	Seek seek = {};
 
 	guard_write("queen.seek_to_time()");
-	if (PG_ARGISNULL(2))
-		raise_null_argument("at");
+	require_argument(fcinfo, 2, "at");
 	seek.to = SeekTo::time;
 	seek.at = PG_GETARG_TIMESTAMPTZ(2);
 	return run(fcinfo, 3, &seek);

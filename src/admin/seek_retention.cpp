@@ -49,11 +49,10 @@ refuse_gap(const QueueRow *queue, int64 partition_id, TimestampTz since, int64 o
 	const TimestampTz until = deleted_until(queue, partition_id, offset);
 
 	if (until != DT_NOBEGIN && until >= since)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("replay of queue \"%s\" would be incomplete", queue->name),
-				 errdetail("Retention has deleted messages that were pushed up to %s.", timestamptz_to_str(until)),
-				 errhint("Seek to a later time or offset. To replay what is left, pass allow_gap => true.")));
+		raise_wrong_state(
+			errmsg("replay of queue \"%s\" would be incomplete", queue->name),
+			errdetail("Retention has deleted messages that were pushed up to %s.", timestamptz_to_str(until)),
+			errhint("Seek to a later time or offset. To replay what is left, pass allow_gap => true."));
 }
 
 void

@@ -10,6 +10,7 @@
 #include "queue/event_counts.h"
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
+#include "server/calls/json.h"
 #include "server/rights/guards.h"
 #include "server/transactions/audit.h"
 
@@ -120,7 +121,7 @@ bury_head(CursorMoves *moves, const PartitionRow *partition, int64 offset)
 		log_bury(&letter, &reader);
 		cursor_advance(&cursor, offset);
 		cursor.leased = false;
-		audit_queue(psprintf("skipped messages for consumer group %s of", audit_quote(moves->group.name)),
+		audit_queue(psprintf("skipped messages for consumer group %s of", json_string(moves->group.name)),
 					name_from_cstring(moves->queue.name), 1);
 		event_note_group(own_install_id(), moves->queue.queue_id, moves->group.group_id, Event::dead, 1);
 	}
@@ -145,9 +146,8 @@ SQL_FUNCTION(queen_skip)
 	cursor_moves_open(&moves, fcinfo, "Only the messages of a log queue wait for each other.");
 	has_offset = has_filter(fcinfo, 3, "msg_offset");
 	if (has_offset && PG_GETARG_INT64(3) < 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("msg_offset %lld is out of range", (long long) PG_GETARG_INT64(3)),
-						errhint("Offsets begin at 0.")));
+		raise_invalid(errmsg("msg_offset %lld is out of range", (long long) PG_GETARG_INT64(3)),
+					  errhint("Offsets begin at 0."));
 	partition = get_partition(&moves.queue, name_argument(fcinfo, 2, "partition"));
 	/* choose the message before any wait: if its consumer completes it meanwhile, the next one is not to blame */
 	head = head_of_group(&moves, partition.partition_id);

@@ -7,9 +7,9 @@
  */
 #include "admin/statements.h"
 
-#include "admin/older_dumps.h"
 #include "admin/publications.h"
 #include "consumer/roster.h"
+#include "server/calls/json.h"
 #include "server/object_changes.h"
 #include "server/transactions/audit.h"
 
@@ -37,7 +37,7 @@ audit_truncate(Oid table)
 
 	/* the table may not be locked yet, and so be gone */
 	if (schema != nullptr && name != nullptr && is_our_extension(getExtensionOfObject(RelationRelationId, table)))
-		audit_database(psprintf("truncated table %s of all queues", audit_quote(psprintf("%s.%s", schema, name))));
+		audit_database(psprintf("truncated table %s of all queues", json_string(psprintf("%s.%s", schema, name))));
 }
 
 /* The publication that a statement creates or alters, or null. */
@@ -105,8 +105,6 @@ lock_before_drop(const Node *statement)
 
 } // namespace
 
-extern "C"
-{
 static void
 queen_statements_utility(PlannedStmt *planned, const char *query, bool read_only_tree, ProcessUtilityContext context,
 						 ParamListInfo params, QueryEnvironment *environment, DestReceiver *dest,
@@ -127,7 +125,6 @@ queen_statements_utility(PlannedStmt *planned, const char *query, bool read_only
 	for (const PublicationHazard &hazard : publication_hazards(publication))
 		ereport(WARNING, (errmsg("publication \"%s\" %s", publication, hazard.predicate),
 						  errdetail("%s", hazard.detail), errhint("%s", hazard.hint)));
-}
 }
 
 void

@@ -11,6 +11,7 @@
 #include "queue/queues.h"
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
+#include "server/calls/json.h"
 #include "server/memory/containers.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -48,8 +49,7 @@ start_argument(FunctionCallInfo fcinfo, int argno)
 	ErrorContextCallback context = {error_context_stack, add_start_hint, nullptr};
 	char *given;
 
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("start");
+	require_argument(fcinfo, argno, "start");
 	given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 	start.latest = strcmp(given, "latest") == 0;
 	if (start.latest || strcmp(given, "earliest") == 0)
@@ -61,9 +61,8 @@ start_argument(FunctionCallInfo fcinfo, int argno)
 	error_context_stack = context.previous;
 	start.has_time = true;
 	if (start.at > GetCurrentTimestamp())
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("start \"%s\" is in the future", excerpt(given)),
-				 errhint("Use latest to get what is committed from now on.")));
+		raise_invalid(errmsg("start \"%s\" is in the future", excerpt(given)),
+					  errhint("Use latest to get what is committed from now on."));
 	return start;
 }
 
@@ -116,7 +115,6 @@ SQL_FUNCTION(queen_subscribe)
 	Name queue_name;
 	Name group_name;
 	SubscriptionStart start;
-	QueueTable queues;
 	QueueRow queue;
 	GroupRow group;
 	int64 expires = 0;
@@ -126,16 +124,14 @@ SQL_FUNCTION(queen_subscribe)
 	queue_name = queue_argument(fcinfo, Right::consumer, &group_name);
 	start = start_argument(fcinfo, 2);
 	if (has_argument(fcinfo, 3))
-		expires = interval_in_range(PG_GETARG_INTERVAL_P(3), "expires", USECS_PER_MINUTE, max_retention);
-	queue_table_open(&queues, RowExclusiveLock);
+		expires = interval_argument(fcinfo, 3, "expires", USECS_PER_MINUTE, max_retention);
 	do
 	{
-		queue_ensure(&queues, setting_tenant(), queue_name, setting_auto_create, &queue);
+		queue_ensure(setting_tenant(), queue_name, setting_auto_create, &queue);
 		queue_check_kind(&queue, QueueKind::log, hint_for_groups);
 	}
 	/* without the lock, a concurrent drop would miss the new group */
-	while (!queue_hold(&queues, setting_tenant(), queue_name, &queue));
-	queue_table_close(&queues);
+	while (!queue_hold(setting_tenant(), queue_name, &queue));
 	xact_notes_set_changed();
 	/* an existing group keeps its position: only a seek moves it */
 	if (!group_subscribe(setting_tenant(), queue.queue_id, group_name, start.has_time ? &start.at : nullptr, expires,
@@ -152,27 +148,6 @@ SQL_FUNCTION(queen_subscribe)
 namespace
 {
 
-struct Subscription
-{
-	int64 queue_id;
-};
-
-/* The queues in which the tenant has a group of this name. */
-struct QueuesOfGroup
-{
-	const char *name;
-	LocalArray<Subscription> found;
-};
-
-void
-note_queue(const GroupRow *group, void *arg)
-{
-	auto *queues = (QueuesOfGroup *) arg;
-
-	if (memcmp(&group->tenant, setting_tenant(), sizeof(pg_uuid_t)) == 0 && strcmp(group->name, queues->name) == 0)
-		queues->found.append({group->queue_id});
-}
-
 bool
 unsubscribe(int64 queue_id, Name name)
 {
@@ -183,23 +158,25 @@ unsubscribe(int64 queue_id, Name name)
 		return false;
 	group_retire(&group);
 	if (queue_find_by_id(queue_id, &queue))
-		audit_queue(psprintf("removed consumer group %s of", audit_quote(group.name)), name_from_cstring(queue.name));
+		audit_queue(psprintf("removed consumer group %s of", json_string(group.name)), name_from_cstring(queue.name));
 	return true;
 }
 
 bool
 unsubscribe_everywhere(Name name)
 {
-	Snapshot snapshot = register_snapshot_for({Table::log_groups});
-	QueuesOfGroup queues = {name_to_cstring(name)};
+	LocalArray<int64> queue_ids = {};
 	bool found = false;
 
-	groups_each(snapshot, note_queue, &queues);
-	UnregisterSnapshot(snapshot);
+	groups_each(nullptr, [&](const GroupRow *group) {
+		if (memcmp(&group->tenant, setting_tenant(), UUID_LEN) == 0 && name_view(name) == group->name)
+			queue_ids.append(group->queue_id);
+	});
+
 	/* lock in one order, so that two calls cannot deadlock */
-	queues.found.sort_by(&Subscription::queue_id);
-	for (const Subscription &subscription : queues.found)
-		found |= unsubscribe(subscription.queue_id, name);
+	std::ranges::sort(queue_ids);
+	for (const int64 queue_id : queue_ids)
+		found |= unsubscribe(queue_id, name);
 	return found;
 }
 

@@ -66,8 +66,7 @@ read_source(const Declaration *declaration, Jsonb *given, Jsonb *const *defaults
 
 	json_object_read(given, "an element of sources", source_fields, fields);
 	if (!options.isnull && !JB_ROOT_IS_OBJECT(json_field_jsonb(options)))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("the options of a source must be a JSON object")));
+		raise_invalid(errmsg("the options of a source must be a JSON object"));
 
 	Source source = {json_field_name(queue, "queue"),
 					 group.isnull ? Name{} : json_field_name(group, "group"),
@@ -331,8 +330,7 @@ SQL_FUNCTION(queen_worker_declare)
 	bool is_new;
 
 	guard_write("queen.worker_declare()");
-	if (PG_ARGISNULL(1))
-		raise_null_argument("declaration");
+	require_argument(fcinfo, 1, "declaration");
 	json_object_read(PG_ARGISNULL(2) ? nullptr : PG_GETARG_JSONB_P(2), "options", option_fields, options, "option");
 	declaration.is_repeat = DatumGetBool(repeat.value);
 	declaration.on_node = DatumGetBool(on_node.value);

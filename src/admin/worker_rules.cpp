@@ -3,7 +3,6 @@
  *
  * Raises. Locks: the rules that it declares or deletes, without waiting. Runs in backends.
  */
-#include <algorithm>
 
 #include "admin/worker_declaration.h"
 #include "queue/node.h"
@@ -214,8 +213,8 @@ declaration_set_rules(Declaration *declaration, Jsonb *cron)
 	RuleSet set = {declaration, prefix.isnull ? "" : varlena_bytes(prefix.value), json_field_jsonb(headers)};
 
 	if (set.prefix.empty() && (set.headers == nullptr || JB_ROOT_COUNT(set.headers) == 0))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cron needs a prefix or headers"),
-						errdetail("They tell the worker's own rules from others, which it must not delete.")));
+		raise_invalid(errmsg("cron needs a prefix or headers"),
+					  errdetail("They tell the worker's own rules from others, which it must not delete."));
 	if (rules.isnull)
 		raise_null_argument("rules");
 	for (Jsonb *element : json_array_read(json_field_jsonb(rules), "rules"))

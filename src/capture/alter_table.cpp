@@ -1,9 +1,9 @@
 /*
- * alter_table.cpp: see alter_table.h.
+ * alter_table.cpp: see table_changes.h.
  *
  * Raises, to refuse a statement. Locks: what the statement locks, before it does. Runs in backends.
  */
-#include "capture/alter_table.h"
+#include "capture/table_changes.h"
 
 #include "capture/keys.h"
 #include "capture/notes.h"

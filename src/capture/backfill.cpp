@@ -3,7 +3,6 @@
  *
  * Raises, and commits. Locks: the rows of one batch FOR SHARE; in other transactions, the queue's row. Runs in backends.
  */
-#include <utility>
 
 #include "capture/obstacles.h"
 #include "capture/row_walk.h"
@@ -70,11 +69,10 @@ look_up(Backfill *backfill)
 								(long long) group.group_id);
 
 	if (!is_first && strcmp(name, backfill->name) != 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("backfill into queue \"%s\" is out of date", backfill->queue.name),
-				 errdetail("The queue was purged, or the queue, group or capture was dropped and created again."),
-				 errhint("Call queen.backfill() again.")));
+		raise_wrong_state(
+			errmsg("backfill into queue \"%s\" is out of date", backfill->queue.name),
+			errdetail("The queue was purged, or the queue, group or capture was dropped and created again."),
+			errhint("Call queen.backfill() again."));
 	strlcpy(backfill->name, name, sizeof(backfill->name));
 }
 
@@ -132,11 +130,9 @@ void
 save_position(Backfill *backfill, int64 run, Save save)
 {
 	StringInfo json = makeStringInfo();
-	QueueTable queues;
 	QueueRow *queue = &backfill->queue;
 
-	queue_table_open(&queues, RowExclusiveLock);
-	if (!queue_lock(&queues, &backfill->capture.tenant, name_from_cstring(backfill->capture.queue), queue))
+	if (!queue_lock(&backfill->capture.tenant, name_from_cstring(backfill->capture.queue), queue))
 		raise_unknown_queue(name_from_cstring(backfill->capture.queue));
 
 	Jsonb *all = without_stale_positions(queue);
@@ -153,9 +149,8 @@ save_position(Backfill *backfill, int64 run, Save save)
 		all = save == Save::last ? jsonb_without(all, backfill->name) : jsonb_with(all, backfill->name, json->data);
 		queue_set_extra(queue, backfills_extra,
 						JB_ROOT_COUNT(all) > 0 ? JsonbToCString(nullptr, &all->root, 0) : nullptr);
-		queue_write_locked(&queues, queue);
+		queue_write_locked(queue);
 	}
-	queue_table_close(&queues);
 }
 
 } // namespace

@@ -5,11 +5,10 @@
  */
 #include "capture/capture.h"
 
-#include <utility>
-
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
+#include "server/catalog_scan.h"
 #include "server/settings.h"
 
 namespace queen
@@ -29,18 +28,12 @@ void
 each_trigger(Oid index, AttrNumber column, Oid value, Visit visit, Snapshot snapshot = nullptr)
 {
 	const Oid function = capture_function();
-	Relation triggers = table_open(TriggerRelationId, AccessShareLock);
-	ScanKeyData key;
-
-	ScanKeyInit(&key, column, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(value));
-
-	SysScanDesc scan = systable_beginscan(triggers, index, true, snapshot, 1, &key);
-
-	while (HeapTuple tuple = systable_getnext(scan))
+	const auto visit_if_ours = [&](HeapTuple tuple, TupleDesc columns) {
 		if (const auto row = (Form_pg_trigger) GETSTRUCT(tuple); row->tgfoid == function)
-			visit(row, tuple, RelationGetDescr(triggers));
-	systable_endscan(scan);
-	table_close(triggers, AccessShareLock);
+			visit(row, tuple, columns);
+	};
+
+	catalog_each(TriggerRelationId, index, {{column, value}}, visit_if_ours, snapshot);
 }
 
 LocalArray<ColumnAlias>
@@ -56,9 +49,8 @@ aliases_option(Jsonb *given)
 				aliases.append({old_name, pnstrdup(value->val.string.val, (Size) value->val.string.len)});
 		});
 	if (!is_valid)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("invalid value for option \"renamed\": %s", json_excerpt(given)),
-						errhint("Give an object that maps former names of columns to their present ones.")));
+		raise_invalid(errmsg("invalid value for option \"renamed\": %s", json_excerpt(given)),
+					  errhint("Give an object that maps former names of columns to their present ones."));
 	return aliases;
 }
 
@@ -162,9 +154,8 @@ names_option(NullableDatum option, const char *name)
 		JsonbValue value;
 
 		if (!JsonbExtractScalar(&element->root, &value) || value.type != jbvString)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-							errmsg("invalid value for option \"%s\": %s", name, json_excerpt(given)),
-							errhint("Give an array of one or more strings.")));
+			raise_invalid(errmsg("invalid value for option \"%s\": %s", name, json_excerpt(given)),
+						  errhint("Give an array of one or more strings."));
 		names.append(pnstrdup(value.val.string.val, (Size) value.val.string.len));
 	}
 	return names;
@@ -267,24 +258,17 @@ LocalArray<Capture>
 captures_all(bool with_clones)
 {
 	LocalArray<Capture> captures = {};
-	Relation dependencies = table_open(DependRelationId, AccessShareLock);
-	ScanKeyData keys[2];
-
-	/* pg_trigger has no index on the function, and is large where partitions have foreign keys */
-	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(ProcedureRelationId));
-	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(capture_function()));
-
-	SysScanDesc scan = systable_beginscan(dependencies, DependReferenceIndexId, true, nullptr, 2, keys);
-
-	while (HeapTuple tuple = systable_getnext(scan))
+	const auto add = [&](HeapTuple tuple, TupleDesc) {
 		if (const auto row = (Form_pg_depend) GETSTRUCT(tuple); row->classid == TriggerRelationId)
 			if (const Capture capture = capture_of_trigger(row->objid);
 				with_clones ? OidIsValid(capture.trigger) : capture.trigger == row->objid)
 				captures.append(capture);
-	systable_endscan(scan);
-	table_close(dependencies, AccessShareLock);
+	};
+
+	/* pg_trigger has no index on the function, and is large where partitions have foreign keys */
+	catalog_each(DependRelationId, DependReferenceIndexId,
+				 {{Anum_pg_depend_refclassid, ProcedureRelationId}, {Anum_pg_depend_refobjid, capture_function()}},
+				 add);
 	return captures;
 }
 
@@ -454,8 +438,7 @@ check_table_owner(Oid table)
 Oid
 source_argument(FunctionCallInfo fcinfo)
 {
-	if (PG_ARGISNULL(0))
-		raise_null_argument("source");
+	require_argument(fcinfo, 0, "source");
 	check_table_owner(PG_GETARG_OID(0));
 	return PG_GETARG_OID(0);
 }

@@ -6,8 +6,6 @@
 #ifndef QUEEN_CAPTURE_CAPTURE_H
 #define QUEEN_CAPTURE_CAPTURE_H
 
-#include <algorithm>
-
 #include "queue/queues.h"
 #include "server/calls/errors.h"
 #include "server/memory/containers.h"

@@ -4,7 +4,6 @@
  * Raises. Locks: the table, as CREATE TRIGGER and DROP TRIGGER do, if something changes; then the names of a new queue.
  * Runs in backends.
  */
-#include <utility>
 
 #include "capture/keys.h"
 #include "capture/resend.h"
@@ -12,7 +11,6 @@
 #include "capture/shape.h"
 #include "core/key_hash.h"
 #include "queue/queues.h"
-#include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
 #include "server/rights/guards.h"
@@ -46,10 +44,9 @@ check_columns(const Capture &capture)
 	for (const ColumnAlias &alias : capture.renamed)
 	{
 		if (has_stored_column(capture.source, alias.old_name))
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("table \"%s\" still has a column \"%s\"", get_rel_name(capture.source), alias.old_name),
-					 errhint("Leave it out of option \"renamed\".")));
+			raise_invalid(
+				errmsg("table \"%s\" still has a column \"%s\"", get_rel_name(capture.source), alias.old_name),
+				errhint("Leave it out of option \"renamed\"."));
 		renamed.append(alias.name);
 	}
 	for (const Names &names : {capture.columns, capture.key, capture.partition_by, renamed})
@@ -66,9 +63,8 @@ check_actor(const char *name)
 {
 	if (name != nullptr && ((GetConfigOptionFlags(name, true) & GUC_SUPERUSER_ONLY) != 0 ||
 							(strchr(name, '.') == nullptr && GetConfigOption(name, true, false) == nullptr)))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("invalid value for option \"actor\": \"%s\"", excerpt(name)),
-						errhint("Name a setting that each role may read, such as \"app.user_id\".")));
+		raise_invalid(errmsg("invalid value for option \"actor\": \"%s\"", excerpt(name)),
+					  errhint("Name a setting that each role may read, such as \"app.user_id\"."));
 }
 
 /* A call of declare_capture. */
@@ -113,11 +109,10 @@ read_declaration(FunctionCallInfo fcinfo, Name queue)
 		capture_check_partitions(wanted, source);
 	if (exists && (wanted.partitions != stored.partitions ||
 				   !std::ranges::equal(wanted.partition_by, stored.partition_by, is_same_text)))
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("cannot change \"partitions\" or \"partition_by\" of a capture"),
-				 errdetail("New events of a row could overtake its earlier ones."),
-				 errhint("Let the consumers catch up, then drop the capture and declare it in one transaction.")));
+		raise_wrong_state(
+			errmsg("cannot change \"partitions\" or \"partition_by\" of a capture"),
+			errdetail("New events of a row could overtake its earlier ones."),
+			errhint("Let the consumers catch up, then drop the capture and declare it in one transaction."));
 	return {stored, wanted,
 			!exists || strcmp(capture_options_text(wanted), capture_listed_options(stored)) != 0 ||
 				stored.former_names.count > 0 || stored.firing != wanted.firing || !capture_is_enabled(stored)};

@@ -55,15 +55,6 @@ object_in(Jsonb *object, const char *name)
 			   : nullptr;
 }
 
-char *
-string_in(Jsonb *object, const char *name)
-{
-	const JsonbValue *value = jsonb_member(object, name);
-
-	return value != nullptr && value->type == jbvString ? pnstrdup(value->val.string.val, (Size) value->val.string.len)
-														: nullptr;
-}
-
 /* Put the exact values into the base row, and take them out of the JSON. A column of another type gets the JSON. */
 Datum
 with_exact_values(Oid type, NullableDatum base, Jsonb *exact, Jsonb **row)
@@ -76,8 +67,8 @@ with_exact_values(Oid type, NullableDatum base, Jsonb *exact, Jsonb **row)
 	{
 		const auto *column = TupleDescAttr(columns, i);
 		Jsonb *found = column->attisdropped ? nullptr : object_in(exact, NameStr(column->attname));
-		const char *of_type = string_in(found, "type");
-		char *text = string_in(found, "text");
+		const char *of_type = jsonb_cstring(found, "type");
+		char *text = jsonb_cstring(found, "text");
 		Oid input;
 		Oid parameter;
 
@@ -111,14 +102,13 @@ SQL_FUNCTION(queen_event_row)
 	LOCAL_FCINFO(call, 2);
 
 	if (event != nullptr && jsonb_member(event, "op") == nullptr)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s is not a captured event", json_excerpt(event)),
-				 errhint("Pass the whole message, which has the member \"op\".")));
+		raise_invalid(errmsg("%s is not a captured event", json_excerpt(event)),
+					  errhint("Pass the whole message, which has the member \"op\"."));
 	if (row == nullptr)
 		PG_RETURN_NULL();
 
 	const char *locale =
-		(reader->settings & setting_of_money) != 0 ? string_in(object_in(event, "source"), "lc_monetary") : nullptr;
+		(reader->settings & setting_of_money) != 0 ? jsonb_cstring(object_in(event, "source"), "lc_monetary") : nullptr;
 	const int level = output_settings_fix(reader->settings, locale != nullptr ? locale : "C");
 
 	InitFunctionCallInfoData(*call, &reader->populate, 2, InvalidOid, nullptr, nullptr);

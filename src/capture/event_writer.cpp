@@ -7,9 +7,8 @@
  */
 #include "capture/event_writer.h"
 
-#include <algorithm>
-
 #include "message/json_text.h"
+#include "server/calls/json.h"
 
 namespace queen
 {
@@ -96,12 +95,9 @@ EventWriter::is_large_with(Size more) const
 void
 EventWriter::string_at(const EventPath &path, const char *key, std::string_view value)
 {
-	JsonbValue large = {jbvString};
-
 	if (!is_large_with(value.size()))
 		return string(key, value);
-	large.val.string = {(int) value.size(), const_cast<char *>(value.data())};
-	jsonb_at(path, key, large);
+	jsonb_at(path, key, json_string_value({value.data(), (int) value.size()}));
 }
 
 void

@@ -5,6 +5,8 @@
  */
 #include "capture/keys.h"
 
+#include "server/catalog_scan.h"
+
 namespace queen
 {
 
@@ -24,24 +26,16 @@ LocalArray<KeyIndex>
 suitable_indexes(Oid table)
 {
 	LocalArray<KeyIndex> found = {};
-	Relation indexes = table_open(IndexRelationId, AccessShareLock);
-	ScanKeyData key;
-
-	ScanKeyInit(&key, Anum_pg_index_indrelid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(table));
-
-	SysScanDesc scan = systable_beginscan(indexes, IndexIndrelidIndexId, true, nullptr, 1, &key);
-
-	while (HeapTuple tuple = systable_getnext(scan))
-	{
+	const auto add_if_suitable = [&](HeapTuple tuple, TupleDesc columns) {
 		const auto row = (Form_pg_index) GETSTRUCT(tuple);
 		KeyIndex index = {row->indexrelid, {}, row->indisprimary, row->indisreplident};
 		bool is_null;
-		const auto *orders = (const int2vector *) DatumGetPointer(
-			heap_getattr(tuple, Anum_pg_index_indoption, RelationGetDescr(indexes), &is_null));
+		const auto *orders =
+			(const int2vector *) DatumGetPointer(heap_getattr(tuple, Anum_pg_index_indoption, columns, &is_null));
 
 		if (!row->indisunique || !row->indisvalid || !row->indimmediate || row->indisexclusion ||
 			!heap_attisnull(tuple, Anum_pg_index_indpred, nullptr))
-			continue;
+			return;
 		for (int i = 0; i < row->indnkeyatts; i++)
 		{
 			HeapTuple stored = SearchSysCacheCopyAttNum(table, row->indkey.values[i]);
@@ -52,9 +46,9 @@ suitable_indexes(Oid table)
 		}
 		if (index.columns.count == row->indnkeyatts)
 			found.append(index);
-	}
-	systable_endscan(scan);
-	table_close(indexes, AccessShareLock);
+	};
+
+	catalog_each(IndexRelationId, IndexIndrelidIndexId, {{Anum_pg_index_indrelid, table}}, add_if_suitable);
 	return found;
 }
 

@@ -6,6 +6,7 @@
 #include "capture/notes.h"
 
 #include "log/catalog/groups.h"
+#include "queue/dismissal_rows.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 
@@ -15,25 +16,7 @@ namespace queen
 namespace
 {
 
-/* Columns of queen.dismissals, from 0. */
-enum NoteColumn : int
-{
-	note_col_queue_id,
-	note_col_key,
-	note_col_at,
-	note_col_weight,
-	note_col_code,
-	note_col_content,
-	note_cols,
-};
-
 constexpr const char *note_codes[] = {"gap of a capture", "resend of a capture", "end of a capture"};
-
-void
-open_notes(IndexScan *scan, LOCKMODE mode)
-{
-	index_scan_open(scan, Table::dismissals, {note_col_queue_id + 1, note_col_key + 1}, mode);
-}
 
 void
 gap_store(Gap gap)
@@ -53,19 +36,10 @@ LocalArray<CaptureNote>
 notes_read(NoteKind kind, int64 queue_id)
 {
 	LocalArray<CaptureNote> notes = {};
-	IndexScan scan;
 
-	open_notes(&scan, AccessShareLock);
-	if (queue_id != 0)
-		index_scan_start(&scan, {queue_id});
-	else
-		index_scan_start(&scan, {});
-	while (index_scan_next(&scan))
-		if (strcmp(slot_cstring(scan.slot, note_col_code), note_codes[(int) kind]) == 0)
-			notes.append({kind, slot_int8(scan.slot, note_col_queue_id), slot_int8(scan.slot, note_col_key),
-						  slot_int8(scan.slot, note_col_at), slot_cstring(scan.slot, note_col_content),
-						  row_is_own(scan.slot)});
-	index_scan_close(&scan);
+	for (const DismissalRow &row : queue_id != 0 ? dismissal_rows_read({queue_id}) : dismissal_rows_read({}))
+		if (strcmp(row.code, note_codes[(int) kind]) == 0)
+			notes.append({kind, row.queue_id, row.key, row.at, row.text, row.is_own});
 	return notes;
 }
 
@@ -73,35 +47,17 @@ void
 note_store(const CaptureNote &note)
 {
 	const int64 key = note.key != 0 ? note.key : pg_prng_int64(&pg_global_prng_state) | 1;
-	const Datum values[note_cols] = {Int64GetDatum(note.queue_id),
-									 Int64GetDatum(key),
-									 TimestampTzGetDatum(note.at),
-									 Int64GetDatum(0),
-									 CStringGetTextDatum(note_codes[(int) note.kind]),
-									 CStringGetTextDatum(note.content)};
-	const bool nulls[note_cols] = {};
-	ItemPointerData tid;
-	IndexScan scan;
+	const DismissalRow old = note.key != 0 ? dismissal_row_lock(note.queue_id, key) : DismissalRow{};
 
-	open_notes(&scan, RowExclusiveLock);
-	if (note.key == 0)
-		insert_row(scan.table, note_cols, values, nulls);
-	else if (find_and_lock_row(scan.table, scan.index, {note.queue_id, key}, LockTupleExclusive,
-							   [&](TupleTableSlot *slot) { tid = slot->tts_tid; }))
-		update_row(scan.table, tid, note_cols, values, nulls);
-	index_scan_close(&scan);
+	if (note.key == 0 || old.code != nullptr)
+		(void) dismissal_row_store(
+			{note.queue_id, key, note.at, 0, note_codes[(int) note.kind], note.content, old.tid});
 }
 
 void
 note_delete(const CaptureNote &note)
 {
-	IndexScan scan;
-
-	open_notes(&scan, RowExclusiveLock);
-	if (index_scan_first(&scan, {note.queue_id, note.key}))
-		(void) delete_row_unless_locked(scan.table, &scan.slot->tts_tid, scan.snapshot);
-	index_scan_close(&scan);
-	CommandCounterIncrement();
+	dismissal_row_delete(note.queue_id, note.key);
 }
 
 LocalArray<Gap>

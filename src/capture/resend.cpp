@@ -5,8 +5,6 @@
  */
 #include "capture/resend.h"
 
-#include <utility>
-
 #include "capture/obstacles.h"
 #include "capture/sender.h"
 #include "message/dead_letters.h"
@@ -359,8 +357,7 @@ take_turn(Resend *resend, const LocalArray<Resend> &all)
 	{
 		/* a restore creates the triggers last, and perhaps in another session */
 		if (captures.count < resend->captures)
-			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-							errmsg("a capture into queue \"%s\" has not been restored", queue.name)));
+			raise_wrong_state(errmsg("a capture into queue \"%s\" has not been restored", queue.name));
 		start_over(resend, &queue, captures);
 		is_changed = true;
 	}
@@ -539,7 +536,7 @@ SQL_FUNCTION(queen_rebuild)
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("no table is captured into queue \"%s\"", queue.name),
 						errhint("Call queen.declare_capture() first.")));
 	request(resend);
-	audit_queue(psprintf("rebuilt consumer group %s of", audit_quote(group.name)), name);
+	audit_queue(psprintf("rebuilt consumer group %s of", json_string(group.name)), name);
 	PG_RETURN_VOID();
 }
 

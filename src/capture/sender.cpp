@@ -5,8 +5,6 @@
  */
 #include "capture/sender.h"
 
-#include <utility>
-
 #include "capture/keys.h"
 #include "capture/notes.h"
 #include "capture/obstacles.h"
@@ -148,8 +146,6 @@ describe_row(const RowInHand &at)
 
 } // namespace
 
-extern "C"
-{
 static void
 queen_capture_context(void *arg)
 {
@@ -162,7 +158,6 @@ queen_capture_context(void *arg)
 	errcontext("while capturing %s into queue \"%s\"", is_about_values ? describe_row(*at) : "a row",
 			   at->sender->capture.queue);
 	error_context_stack = stack;
-}
 }
 
 void

@@ -8,7 +8,6 @@
 
 #include "capture/condition.h"
 #include "capture/row_format.h"
-#include "log/push/push_buffer.h"
 #include "server/memory/row_context.h"
 #include "server/tables/index_scan.h"
 
@@ -54,18 +53,8 @@ void
 each_row(Relation table, Visit visit)
 {
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen captured row", ALLOCSET_DEFAULT_SIZES);
-	Snapshot snapshot = register_latest_snapshot();
-	TupleTableSlot *slot = table_slot_create(table, nullptr);
-	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
 
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
-		CHECK_FOR_INTERRUPTS();
-		with_row_context(per_row, [&] { visit(slot); });
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
-	UnregisterSnapshot(snapshot);
+	relation_each(table, nullptr, [&](TupleTableSlot *slot) { with_row_context(per_row, [&] { visit(slot); }); });
 	MemoryContextDelete(per_row);
 }
 

@@ -8,6 +8,7 @@
 #include "capture/keys.h"
 #include "capture/resend.h"
 #include "capture/sender.h"
+#include "server/catalog_scan.h"
 
 namespace queen
 {
@@ -47,17 +48,7 @@ structure_of(Oid type)
 void
 add_tables_using(Oid type, List **tables)
 {
-	Relation dependencies = table_open(DependRelationId, AccessShareLock);
-	ScanKeyData keys[2];
-
-	check_stack_depth();
-	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(TypeRelationId));
-	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(type));
-
-	SysScanDesc scan = systable_beginscan(dependencies, DependReferenceIndexId, true, nullptr, 2, keys);
-
-	while (HeapTuple tuple = systable_getnext(scan))
-	{
+	const auto add = [&](HeapTuple tuple, TupleDesc) {
 		const auto row = (Form_pg_depend) GETSTRUCT(tuple);
 
 		if (row->classid == TypeRelationId && row->objid != type)
@@ -68,9 +59,11 @@ add_tables_using(Oid type, List **tables)
 			if (const Oid of_rows = get_rel_type_id(row->objid); OidIsValid(of_rows))
 				add_tables_using(of_rows, tables);
 		}
-	}
-	systable_endscan(scan);
-	table_close(dependencies, AccessShareLock);
+	};
+
+	check_stack_depth();
+	catalog_each(DependRelationId, DependReferenceIndexId,
+				 {{Anum_pg_depend_refclassid, TypeRelationId}, {Anum_pg_depend_refobjid, type}}, add);
 }
 
 /* Does each value of the old type have the same JSON in the new one? */

@@ -6,9 +6,6 @@
  */
 #include "capture/table_changes.h"
 
-#include <utility>
-
-#include "capture/alter_table.h"
 #include "capture/keys.h"
 #include "capture/sender.h"
 #include "server/object_changes.h"
@@ -237,8 +234,6 @@ after_statement(const Change &change, const Node *statement)
 
 } // namespace
 
-extern "C"
-{
 static void
 queen_table_changes(PlannedStmt *planned, const char *query, bool read_only_tree, ProcessUtilityContext context,
 					ParamListInfo params, QueryEnvironment *environment, DestReceiver *dest,
@@ -272,7 +267,6 @@ queen_table_changes(PlannedStmt *planned, const char *query, bool read_only_tree
 	PushActiveSnapshot(GetLatestSnapshot());
 	after_statement(*change, changed->utilityStmt);
 	PopActiveSnapshot();
-}
 }
 
 void

@@ -3,7 +3,6 @@
  *
  * Raises. Locks: those of a push. Runs in whichever process writes the table, as the writer.
  */
-#include <utility>
 
 #include "capture/sender.h"
 
@@ -112,10 +111,9 @@ refuse_during_truncation(Relation table)
 	for (const Truncation &truncation : trigger_news()->truncations)
 		if (truncation.table == RelationGetRelid(table) && truncation.file == table->rd_rel->relfilenode &&
 			SubTransactionIsActive(truncation.in))
-			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-							errmsg("cannot write captured table \"%s\" while it is being truncated",
-								   RelationGetRelationName(table)),
-							errhint("Write it from an AFTER TRUNCATE trigger.")));
+			raise_wrong_state(errmsg("cannot write captured table \"%s\" while it is being truncated",
+									 RelationGetRelationName(table)),
+							  errhint("Write it from an AFTER TRUNCATE trigger."));
 }
 
 bool

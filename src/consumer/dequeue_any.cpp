@@ -98,12 +98,9 @@ SQL_FUNCTION(queen_dequeue_any)
 		list = queue_list_open(fcinfo, ListUse::dequeue);
 		call.most = count_argument(fcinfo, 1, "max_messages", 1, max_dequeue_messages);
 		if (!PG_ARGISNULL(2))
-			call.visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", min_visibility, max_visibility);
-		if (PG_ARGISNULL(3))
-			raise_null_argument("wait");
-		wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, max_wait);
-		if (PG_ARGISNULL(4))
-			raise_null_argument("in_order");
+			call.visibility = interval_argument(fcinfo, 2, "visibility", min_visibility, max_visibility);
+		wait = interval_argument(fcinfo, 3, "wait", 0, max_wait);
+		require_argument(fcinfo, 4, "in_order");
 		call.in_order = PG_GETARG_BOOL(4);
 	});
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);

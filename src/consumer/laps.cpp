@@ -5,9 +5,6 @@
  */
 #include "consumer/laps.h"
 
-#include <algorithm>
-#include <tuple>
-
 #include "message/failed_deliveries.h"
 #include "workqueue/rows/queue_turns.h"
 

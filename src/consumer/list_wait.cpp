@@ -8,6 +8,7 @@
 #include "hotlist/ring_news.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
+#include "server/memory/row_context.h"
 #include "server/processes/client.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -260,11 +261,7 @@ look_at_list(void *arg)
 		}
 		if (news == RingNews::look)
 		{
-			MemoryContext caller = MemoryContextSwitchTo(wait->per_look);
-
-			ready = is_ready_by_tables(wait, member);
-			MemoryContextSwitchTo(caller);
-			MemoryContextReset(wait->per_look);
+			with_row_context(wait->per_look, [&] { ready = is_ready_by_tables(wait, member); });
 			if (++looks % looks_per_transaction == 0)
 				commit(wait);
 		}
@@ -288,8 +285,7 @@ list_wait(const ListWait *request)
 	wait.per_look = AllocSetContextCreate(CurrentMemoryContext, "queen wait", ALLOCSET_DEFAULT_SIZES);
 	wait.ready.reserve(1);
 	(void) queue_set_check_install(wait.set);
-	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
 	if (wait.rest > 0)
 	{
 		commit(&wait);

@@ -5,8 +5,6 @@
  */
 #include "consumer/own_commits.h"
 
-#include <algorithm>
-
 #include "log/pop/leases.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"

@@ -5,8 +5,6 @@
  */
 #include "consumer/pace.h"
 
-#include <algorithm>
-
 namespace queen
 {
 

@@ -5,8 +5,6 @@
  */
 #include "consumer/queue_list.h"
 
-#include <algorithm>
-
 #include "server/rights/rights.h"
 #include "server/settings.h"
 
@@ -48,29 +46,19 @@ recall(const QueueList *wanted)
 	return list;
 }
 
-struct Elements
-{
-	Datum *values;
-	bool *nulls;
-	int count;
-};
-
 /* Replace an array by a copy in the set's memory, and return the elements of that. */
-Elements
+ArrayElements
 keep_array(const QueueSet *set, ArrayType **array)
 {
-	Elements elements = {};
-
 	if (*array == nullptr)
-		return elements;
+		return {};
 	*array = (ArrayType *) memcpy(MemoryContextAlloc(set->memory, VARSIZE(*array)), *array, VARSIZE(*array));
-	deconstruct_array(*array, TEXTOID, -1, false, TYPALIGN_INT, &elements.values, &elements.nulls, &elements.count);
-	return elements;
+	return array_elements(*array);
 }
 
 /* Flags the elements that repeat an earlier one. */
 const bool *
-find_repeated(const Elements &queues)
+find_repeated(const ArrayElements &queues)
 {
 	bool *repeated = (bool *) palloc0((Size) queues.count);
 	int *order = (int *) palloc(sizeof(int) * (Size) queues.count);
@@ -105,16 +93,15 @@ create(const QueueList *wanted)
 	*list = *wanted;
 	list->set = set;
 
-	const Elements queues = keep_array(set, &list->queues);
-	const Elements groups = keep_array(set, &list->groups);
+	const ArrayElements queues = keep_array(set, &list->queues);
+	const ArrayElements groups = keep_array(set, &list->groups);
 
 	if (queues.count > max_queues)
 		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 						errmsg("queues has %d elements, but at most %d are allowed", queues.count, max_queues)));
 	if (list->groups != nullptr && groups.count != queues.count)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("queues and consumer_groups have different numbers of elements"),
-						errhint("Give the group of each queue, in the same order; null stands for \"default\".")));
+		raise_invalid(errmsg("queues and consumer_groups have different numbers of elements"),
+					  errhint("Give the group of each queue, in the same order; null stands for \"default\"."));
 
 	/* a repeated queue would get several shares of a dequeue */
 	const bool *repeated = list->use != ListUse::dequeue ? nullptr : find_repeated(queues);

@@ -5,8 +5,6 @@
  */
 #include "consumer/queue_set.h"
 
-#include <algorithm>
-
 #include "hotlist/pool.h"
 #include "hotlist/ring_news.h"
 #include "queue/consumers.h"

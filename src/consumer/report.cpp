@@ -6,9 +6,6 @@
  */
 #include "consumer/report.h"
 
-#include <algorithm>
-#include <utility>
-
 #include "consumer/own_commits.h"
 #include "log/pop/lease_reports.h"
 #include "log/pop/leases.h"
@@ -110,9 +107,7 @@ struct Report
 [[noreturn]] void
 raise_bad_report(const char *message, const char *hint = nullptr)
 {
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s", message),
-					hint != nullptr ? errhint("%s", hint) : 0));
-	pg_unreachable();
+	raise_invalid(errmsg("%s", message), hint != nullptr ? errhint("%s", hint) : 0);
 }
 
 Jsonb *
@@ -409,16 +404,15 @@ retry_if_rolled_back(Report *report)
 void
 send(Jsonb *message)
 {
-	const JsonbValue *queue = jsonb_member(message, "queue");
+	const Name queue = jsonb_string(message, "queue");
 
-	if (queue == nullptr || queue->type != jbvString)
+	if (queue.data == nullptr)
 		raise_bad_report("each element of send must be an object with the name of a queue");
 	/* in a cluster, one node has all the keys of a queue */
 	if (jsonb_member(message, "key") != nullptr || jsonb_member(message, "dedup_key") != nullptr)
-		node_check_bucket({queue->val.string.val, queue->val.string.len}, name_from_cstring("Default"));
+		node_check_bucket(queue, name_from_cstring("Default"));
 	(void) sql_call("SELECT queen.enqueue_many($1, pg_catalog.jsonb_build_array($2))",
-					{{TEXTOID, name_datum({queue->val.string.val, queue->val.string.len})},
-					 {JSONBOID, JsonbPGetDatum(jsonb_without(message, "queue"))}});
+					{{TEXTOID, name_datum(queue)}, {JSONBOID, JsonbPGetDatum(jsonb_without(message, "queue"))}});
 }
 
 /* Sends come last, because they may reuse the dedup_key of the job that has ended. */

@@ -6,11 +6,6 @@
  */
 #include "consumer/roster.h"
 
-#include <algorithm>
-#include <atomic>
-#include <tuple>
-#include <utility>
-
 #include "message/awaited_queues.h"
 #include "server/memory/shared_memory.h"
 #include "server/processes/agenda.h"
@@ -445,13 +440,13 @@ roster_enter(const WorkerNews *news, bool *is_new)
 }
 
 void
-roster_change(uint64 key, void (*change)(RosterEntry *entry, void *arg), void *arg)
+roster_change(uint64 key, FunctionRef<void(RosterEntry *entry)> change)
 {
 	if (roster == nullptr || key == 0)
 		return;
 	LWLockAcquire(&roster->lock.lock, LW_EXCLUSIVE);
 	if (RosterEntry *entry = find(key))
-		change(entry, arg);
+		change(entry);
 	LWLockRelease(&roster->lock.lock);
 }
 

@@ -7,9 +7,8 @@
 #ifndef QUEEN_CONSUMER_ROSTER_H
 #define QUEEN_CONSUMER_ROSTER_H
 
-#include <algorithm>
-
 #include "server/calls/errors.h"
+#include "server/function_ref.h"
 #include "server/memory/containers.h"
 
 namespace queen
@@ -190,15 +189,7 @@ void roster_init();
 RosterEntry roster_enter(const WorkerNews *news, bool *is_new);
 
 /* Call change(entry) under the roster's lock, if there is such an entry. It must not raise. */
-void roster_change(uint64 key, void (*change)(RosterEntry *entry, void *arg), void *arg);
-
-template <typename Change>
-void
-roster_change(uint64 key, Change change)
-{
-	roster_change(
-		key, [](RosterEntry *entry, void *arg) { (*(Change *) arg)(entry); }, &change);
-}
+void roster_change(uint64 key, FunctionRef<void(RosterEntry *entry)> change);
 
 /* This session waits for the worker of the last roster_enter. An earlier wait for that worker ends. These never raise. */
 void roster_wait_begin();

@@ -5,9 +5,6 @@
  */
 #include "consumer/source_limits.h"
 
-#include <algorithm>
-#include <utility>
-
 #include "log/pop/dispatch.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/json_writer.h"
@@ -72,22 +69,14 @@ SourceLimits::of(const SetMember *member)
 bool
 SourceLimits::leave_out_full(NullableDatum *queues, NullableDatum *groups)
 {
-	struct
-	{
-		Datum *values;
-		bool *nulls;
-		int count;
-	} names = {}, of_group = {};
 	int kept = 0;
 	int first = 1;
 
 	if (queues->isnull || std::ranges::count(named, 0, &SourceLimit::slots) == 0)
 		return false;
-	deconstruct_array(DatumGetArrayTypeP(queues->value), TEXTOID, -1, false, TYPALIGN_INT, &names.values, &names.nulls,
-					  &names.count);
-	if (!groups->isnull)
-		deconstruct_array(DatumGetArrayTypeP(groups->value), TEXTOID, -1, false, TYPALIGN_INT, &of_group.values,
-						  &of_group.nulls, &of_group.count);
+	const ArrayElements names = array_elements(DatumGetArrayTypeP(queues->value));
+	const ArrayElements of_group = groups->isnull ? ArrayElements{} : array_elements(DatumGetArrayTypeP(groups->value));
+
 	/* queue_list_open refuses these */
 	if ((!groups->isnull && of_group.count != names.count) ||
 		std::count(names.nulls, names.nulls + names.count, true) > 0)

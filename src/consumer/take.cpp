@@ -5,8 +5,6 @@
  */
 #include "consumer/take.h"
 
-#include <algorithm>
-
 #include "consumer/list_wait.h"
 #include "consumer/test_rights.h"
 #include "log/pop/consumer.h"

@@ -5,8 +5,6 @@
  */
 #include "consumer/test_rights.h"
 
-#include <algorithm>
-
 #include "limits/admission.h"
 #include "log/push/flush.h"
 #include "server/rights/rights.h"

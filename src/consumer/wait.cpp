@@ -55,9 +55,8 @@ look_at_queue(void *arg)
 	if (state.find == ConsumerFind::work_queue && wait->logs_only)
 		raise_work_queue_denied();
 	if (state.find == ConsumerFind::work_queue && wait->consumer.partition != nullptr)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("work queue \"%s\" has no partitions", state.queue.name),
-						errhint("Leave out the argument partition.")));
+		raise_invalid(errmsg("work queue \"%s\" has no partitions", state.queue.name),
+					  errhint("Leave out the argument partition."));
 	if (consumer_may_take(&state))
 		found = state.find == ConsumerFind::work_queue ? look_at_work_queue(&state.queue)
 													   : consumer_look(&wait->consumer, &state);
@@ -140,16 +139,13 @@ SQL_FUNCTION(queen_wait)
 	wait.consumer.group = name_argument(fcinfo, 1, "consumer_group");
 	wait.consumer.queue = calls.queue = queue_argument(fcinfo, Right::consumer, &wait.consumer.group);
 	wait.logs_only = !may_use_queue(fcinfo, Right::consumer, wait.consumer.queue);
-	if (PG_ARGISNULL(2))
-		raise_null_argument("timeout");
-	timeout = interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, max_wait);
+	timeout = interval_argument(fcinfo, 2, "timeout", 0, max_wait);
 	if (!PG_ARGISNULL(3))
 	{
 		partition = name_argument(fcinfo, 3, "partition");
 		wait.consumer.partition = &partition;
 	}
-	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
 	/* SPI's memory context outlives the commits */
 	wait.deadline = began + timeout;
 	consumer_wait_begin();

@@ -67,9 +67,7 @@ SQL_FUNCTION(queen_wait_any)
 {
 	guard_procedure(fcinfo, "queen.wait_any()", "It commits before it sleeps: CALL it on its own.");
 	guard_take("queen.wait_any()");
-	if (PG_ARGISNULL(2))
-		raise_null_argument("timeout");
-	return wait_for_list(fcinfo, fcinfo, interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, max_wait));
+	return wait_for_list(fcinfo, fcinfo, interval_argument(fcinfo, 2, "timeout", 0, max_wait));
 }
 
 /* queen_node.which_have_work(queues, consumer_groups): one check of queen.wait_any(), under the caller's grants for that */

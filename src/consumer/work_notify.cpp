@@ -5,8 +5,6 @@
  */
 #include "consumer/work_notify.h"
 
-#include <algorithm>
-
 #include "queue/notify.h"
 #include "server/processes/agenda.h"
 #include "server/settings.h"
@@ -41,10 +39,8 @@ constinit struct
 constinit hot::Micros idle_until = 0;
 
 void
-add_if_notified(const QueueRow *queue, void *arg)
+add_if_notified(QueueSet *set, const QueueRow *queue)
 {
-	QueueSet *set = (QueueSet *) arg;
-
 	if (queue->kind != QueueKind::work || !queue->options.notify)
 		return;
 
@@ -74,7 +70,7 @@ read_queues(hot::Micros began, const SetGuest *guest)
 
 	guest->add_members(set);
 	agenda_here()->has_handlers = set->members.count > 0;
-	queues_each(snapshot, add_if_notified, set);
+	queues_each(snapshot, std::bind_front(add_if_notified, set));
 	UnregisterSnapshot(snapshot);
 	(void) queue_set_check_install(set);
 	if (known.set != nullptr)

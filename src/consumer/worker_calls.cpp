@@ -3,7 +3,6 @@
  *
  * Raises. Locks: see report.cpp and take.cpp. The procedure commits before it sleeps. Runs in backends.
  */
-#include <algorithm>
 
 #include "consumer/list_wait.h"
 #include "consumer/own_commits.h"
@@ -117,9 +116,8 @@ number_option(const WorkerCall *call, Option option, int64 least, int64 most, in
 	if (given.isnull)
 		return otherwise;
 	if (number < least || number > most)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("option \"%s\" must be between %lld and %lld, not %lld", option_fields[option].name,
-							   (long long) least, (long long) most, (long long) number)));
+		raise_invalid(errmsg("option \"%s\" must be between %lld and %lld, not %lld", option_fields[option].name,
+							 (long long) least, (long long) most, (long long) number));
 	return number;
 }
 
@@ -143,10 +141,9 @@ word_option(const WorkerCall *call, Option option, std::initializer_list<std::st
 	const auto *word = std::ranges::find(words, varlena_bytes(call->options[option].value));
 
 	if (word == words.end())
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("invalid value \"%s\" for option \"%s\"",
-							   excerpt(TextDatumGetCString(call->options[option].value)), option_fields[option].name),
-						errhint("Valid values are %s.", hint)));
+		raise_invalid(errmsg("invalid value \"%s\" for option \"%s\"",
+							 excerpt(TextDatumGetCString(call->options[option].value)), option_fields[option].name),
+					  errhint("Valid values are %s.", hint));
 	return (int) (word - words.begin());
 }
 
@@ -188,8 +185,7 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 	}
 	for (int option = option_seen; option < options && !call->is_paced; option++)
 		if (!call->options[option].isnull)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-							errmsg("option \"%s\" needs the option \"seen\"", option_fields[option].name)));
+			raise_invalid(errmsg("option \"%s\" needs the option \"seen\"", option_fields[option].name));
 	news.is_mere_wake = news.wake && options == option_take && PG_ARGISNULL(1);
 	/* the sweep that follows a goodbye would lock the rows of its reports, so finish notes it */
 	call->is_last = news.id != nullptr && news.stage == WorkerStage::stopped;
@@ -230,7 +226,7 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int opt
 	take->slots = count_argument(fcinfo, arg_slots, "slots", 0, max_dequeue_messages);
 	begin(call, fcinfo, options_argno, options);
 	if (flag_option(call, option_test) && !PG_ARGISNULL(0))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("option \"test\" needs a null worker")));
+		raise_invalid(errmsg("option \"test\" needs a null worker"));
 	take->ahead = number_option(call, option_ahead, 0, max_dequeue_messages, 0);
 	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
 	take->limits.read(json_field_jsonb(call->options[option_limits]),
@@ -540,7 +536,7 @@ SQL_FUNCTION(queen_worker_wait)
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(arg_timeout))
 		raise_null_argument(PG_ARGISNULL(0) ? "worker" : "timeout");
 
-	const int64 wanted = interval_in_range(PG_GETARG_INTERVAL_P(arg_timeout), "timeout", 0, max_wait);
+	const int64 wanted = interval_argument(fcinfo, arg_timeout, "timeout", 0, max_wait);
 	TupleDesc type = result_row_type(fcinfo);
 
 	call.has_own_transaction = !TransactionIdIsValid(GetTopTransactionIdIfAny());

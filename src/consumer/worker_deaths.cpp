@@ -1,11 +1,9 @@
 /*
- * worker_deaths.cpp: deciding whether a worker is gone. See worker_deaths.h and README.md.
+ * worker_deaths.cpp: deciding whether a worker is gone. See worker_leases.h and README.md.
  *
  * Raises for memory. Locks: the roster's, briefly. Runs in keepers.
  */
-#include "consumer/worker_deaths.h"
-
-#include <algorithm>
+#include "consumer/worker_leases.h"
 
 #include "consumer/roster.h"
 

@@ -5,10 +5,7 @@
  */
 #include "consumer/worker_leases.h"
 
-#include <algorithm>
-
 #include "consumer/roster.h"
-#include "consumer/worker_deaths.h"
 #include "log/pop/ack.h"
 #include "server/clock.h"
 #include "server/processes/agenda.h"
@@ -41,13 +38,10 @@ add_jobs(LocalArray<WorkerLease> *leases, Snapshot snapshot)
 	IndexScan scan;
 
 	logs.create("queen busy logs");
-	shard_rows_each(
-		snapshot,
-		[](const ShardCounts *counts, void *busy) {
-			if (counts->in_flight != 0)
-				((LocalHash<BusyLog> *) busy)->enter(counts->log_id)->in_flight += counts->in_flight;
-		},
-		&logs);
+	shard_rows_each(snapshot, [&](const ShardCounts *counts) {
+		if (counts->in_flight != 0)
+			logs.enter(counts->log_id)->in_flight += counts->in_flight;
+	});
 	in_flight_scan_open(&scan, table, in_flight_leased, snapshot);
 	logs.each([&](const BusyLog *log) {
 		MessageRow row;
@@ -64,7 +58,7 @@ add_jobs(LocalArray<WorkerLease> *leases, Snapshot snapshot)
 }
 
 void
-add_cursor(const Datum *values, const bool *nulls, void *leases)
+add_cursor(LocalArray<WorkerLease> *leases, const Datum *values, const bool *nulls)
 {
 	int64 keys[2];
 	Cursor cursor;
@@ -76,7 +70,7 @@ add_cursor(const Datum *values, const bool *nulls, void *leases)
 	WorkerLease lease = {.tag = cursor.tag, .group_id = keys[1], .partition_id = keys[0]};
 
 	memcpy(&lease.lease, &cursor.lease, UUID_LEN);
-	((LocalArray<WorkerLease> *) leases)->append(lease);
+	leases->append(lease);
 }
 
 /* Is it certain that the worker has not started this delivery, and will not? */
@@ -185,7 +179,7 @@ worker_leases_read(bool of_logs)
 
 	add_jobs(&leases, snapshot);
 	if (of_logs)
-		era_each(&cursors, snapshot, add_cursor, &leases);
+		era_each(&cursors, snapshot, std::bind_front(add_cursor, &leases));
 	era_close(&cursors);
 	UnregisterSnapshot(snapshot);
 	return leases;

@@ -7,6 +7,7 @@
 #include "core/task_schedule.h"
 #include "message/delivery_tag.h"
 #include "server/memory/containers.h"
+#include "server/pg.h"
 
 namespace queen
 {
@@ -30,6 +31,13 @@ bool worker_lease_cut(const WorkerLease *lease, const pg_uuid_t *tenant, Timesta
 
 /* The keeper's task: cut the leases of workers that are gone, and take back those that were never started. */
 core::Micros worker_leases_sweep(core::Micros now);
+
+/*
+ * worker_deaths.cpp: deciding whether a worker that has vanished is gone, or only cut off. README.md has the rules.
+ */
+
+/* Mark in the roster those that are gone, for a sweep. Returns when to call it again, unless the roster has news before. */
+TimestampTz worker_deaths_judge();
 
 } // namespace queen
 

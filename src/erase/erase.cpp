@@ -3,7 +3,6 @@
  *
  * Raises. Locks: the queue's name against redrives, until the call ends. Runs in backends.
  */
-#include <algorithm>
 
 #include "message/erase_lock.h"
 #include "erase/erasure.h"
@@ -43,8 +42,8 @@ criteria_arguments(FunctionCallInfo fcinfo, Leftovers *leftovers)
 	Filter filter = filter_arguments(fcinfo, {1, 2, 3, 4, 5, 6, 7, "To delete all messages, use queen.purge_queue()."});
 
 	if (!filter.is_given)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("queen.erase() requires a criterion"),
-						errhint("Pass message_ids, partition, key, containing, headers or matching.")));
+		raise_invalid(errmsg("queen.erase() requires a criterion"),
+					  errhint("Pass message_ids, partition, key, containing, headers or matching."));
 	filter.untestable = note_untestable;
 	filter.owner = leftovers;
 	return filter;
@@ -182,8 +181,7 @@ SQL_FUNCTION(queen_erase)
 
 	guard_procedure(fcinfo, "queen.erase()", "It commits after each step: CALL it on its own.");
 	guard_write("queen.erase()");
-	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
 	/* SPI's context outlives the commits */
 	erasure.queue = name_from_cstring(name_to_cstring(queue_argument(fcinfo, Right::admin)));
 	erasure.tenant = *setting_tenant();

@@ -3,7 +3,6 @@
  *
  * Raises. Locks: the rows that a step changes; it waits only for the first. Runs in backends.
  */
-#include <algorithm>
 
 #include "erase/erasure.h"
 #include "server/calls/json_escapes.h"

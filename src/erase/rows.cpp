@@ -349,10 +349,10 @@ erase_dead_letters(Erasure *erasure, int64 queue_id)
 	erase_in_steps(erasure, [&](EraseStep *step) {
 		IndexScan scan;
 		bool more = false;
-		Relation table = open_table(Table::dead_letters, AccessShareLock);
-		Relation index = open_index(table, {dead_col_queue_id + 1, dead_col_dead_id + 1}, AccessShareLock, false);
 
-		index_scan_open_dirty(&scan, table, index);
+		InitDirtySnapshot(scan.dirty);
+		index_scan_open(&scan, Table::dead_letters, {dead_col_queue_id + 1, dead_col_dead_id + 1}, AccessShareLock,
+						&scan.dirty, false);
 		index_scan_start(&scan, {queue_id, {key_above, after}});
 		while (!more && index_scan_next(&scan))
 		{
@@ -364,8 +364,6 @@ erase_dead_letters(Erasure *erasure, int64 queue_id)
 				wait_for_row_owner(&scan);
 		}
 		index_scan_close(&scan);
-		index_close(index, NoLock);
-		table_close(table, NoLock);
 		return more;
 	});
 	after = 0;

@@ -5,8 +5,6 @@
  */
 #include "handlers/assignments.h"
 
-#include <algorithm>
-
 #include "consumer/list_wait.h"
 #include "server/processes/handler_slots.h"
 #include "server/settings.h"

@@ -5,9 +5,6 @@
  */
 #include "handlers/batch.h"
 
-#include <algorithm>
-#include <utility>
-
 #include "log/pop/ack.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"

@@ -95,7 +95,6 @@ evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems 
 {
 	const bool is_single_job = !row->is_of_log() && !target->signature->is_array;
 	Datum result = 0;
-	auto call = [&] { result = evaluate(row, target, items); };
 
 	watch->queue = row->queue;
 	watch->count_pushes = push_buffer_count;
@@ -109,8 +108,7 @@ evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems 
 
 			watch->unreached = is_single_job ? woken_by : nullptr;
 		}
-	step_watch_run(
-		watch, [](void *fn) { (*(decltype(call) *) fn)(); }, &call);
+	step_watch_run(watch, [&] { result = evaluate(row, target, items); });
 	for (const BatchItem &item : items)
 		step_watch_check_end(watch, &item.id, &item.lease);
 	if (is_single_job)

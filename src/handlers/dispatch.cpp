@@ -5,9 +5,6 @@
  */
 #include "handlers/dispatch.h"
 
-#include <algorithm>
-#include <tuple>
-
 #include "consumer/list_wait.h"
 #include "consumer/work_notify.h"
 #include "handlers/target.h"

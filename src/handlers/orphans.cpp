@@ -5,8 +5,6 @@
  */
 #include "handlers/orphans.h"
 
-#include <algorithm>
-
 #include "consumer/worker_leases.h"
 #include "handlers/target.h"
 #include "server/processes/handler_slots.h"

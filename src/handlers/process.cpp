@@ -100,8 +100,7 @@ run_rounds(Assignment *assignment)
 	StartTransactionCommand();
 	debug_query_string = assignment->activity;
 	pgstat_report_activity(STATE_RUNNING, assignment->activity);
-	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
 
 	const RoundEnd end = handler_rounds(&assignment->run);
 

@@ -5,9 +5,6 @@
  */
 #include "handlers/round.h"
 
-#include <algorithm>
-#include <utility>
-
 #include "handlers/blame.h"
 #include "handlers/call.h"
 #include "handlers/watchdog.h"
@@ -284,8 +281,7 @@ attempt(Round *round, BatchItems items)
 				/* a function of single events would do so in each shared take */
 				run->single_rounds = round->batch.is_shared ? PG_INT64_MAX : round->batch.items.count;
 				round->is_broken_off = true;
-				ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-								errmsg("the handler has acknowledged messages that it was not given")));
+				raise_wrong_state(errmsg("the handler has acknowledged messages that it was not given"));
 			}
 		});
 	});

@@ -3,7 +3,6 @@
  *
  * Raises. Locks: those of round.cpp. Commits, unless it is called in a transaction block. Runs in backends.
  */
-#include <algorithm>
 
 #include "consumer/test_rights.h"
 #include "handlers/call.h"
@@ -216,8 +215,7 @@ SQL_FUNCTION(queen_run_handlers)
 			: monotonic_now() + interval_in_range(DatumGetIntervalP(max_time.value), "max_time", 0, USECS_PER_DAY);
 	const LocalArray<HandlerRun> runs = select_handlers(fcinfo, commits);
 
-	if (SPI_connect_ext(commits ? SPI_OPT_NONATOMIC : 0) != SPI_OK_CONNECT)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	(void) SPI_connect_ext(commits ? SPI_OPT_NONATOMIC : 0);
 	with_test_mode(is_test && may_test(runs), [&] { run_exclusively(runs, deadline); });
 	SPI_finish();
 	if (!is_test)

@@ -5,8 +5,6 @@
  */
 #include "handlers/target.h"
 
-#include <algorithm>
-
 #include "server/calls/uuids.h"
 #include "server/processes/handler_slots.h"
 #include "server/rights/rights.h"

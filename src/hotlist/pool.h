@@ -6,8 +6,6 @@
 #ifndef QUEEN_HOTLIST_POOL_H
 #define QUEEN_HOTLIST_POOL_H
 
-#include <atomic>
-
 #include "core/hotlist/hotlist.h"
 #include "server/pg.h"
 

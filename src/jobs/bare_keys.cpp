@@ -5,8 +5,6 @@
  */
 #include "jobs/bare_keys.h"
 
-#include <string_view>
-
 #include "jobs/reader.h"
 #include "workqueue/put/dedup.h"
 #include "workqueue/rows/job_notes.h"
@@ -45,16 +43,9 @@ bool
 find_key_row(const QueueRow *queue, Name dedup_key, JobKey *key)
 {
 	const core::Uuid hash = dedup_hash_of(dedup_key);
-	IndexScan scan;
 
-	index_scan_open(&scan, Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock);
-
-	const bool found = index_scan_first(&scan, {queue->log_id, &hash});
-
-	if (found)
-		*key = job_key_read(scan.slot);
-	index_scan_close(&scan);
-	return found;
+	return find_row(Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock,
+					{queue->log_id, &hash}, [&](TupleTableSlot *slot) { *key = job_key_read(slot); });
 }
 
 } // namespace

@@ -81,7 +81,7 @@ bool
 is_current(const JobReader *reader, const Job *job)
 {
 	Snapshot latest = register_latest_snapshot();
-	const bool visible = row_is_visible(reader->messages.table, job->slot, latest);
+	const bool visible = table_tuple_satisfies_snapshot(reader->messages.table, job->slot, latest);
 
 	UnregisterSnapshot(latest);
 	return visible;
@@ -180,8 +180,7 @@ cancel(Name queue, const core::Uuid &id, bool force)
 bool
 force_argument(FunctionCallInfo fcinfo, int argno)
 {
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("force");
+	require_argument(fcinfo, argno, "force");
 	return PG_GETARG_BOOL(argno);
 }
 
@@ -240,8 +239,8 @@ SQL_FUNCTION(queen_cancel_jobs)
 		fcinfo, "To cancel all jobs, pass state => 'scheduled, ready, running, retrying, waiting, dead'.");
 
 	if (!PG_ARGISNULL(1) && (choice.states & ~unfinished_states) != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cannot cancel jobs that have finished"),
-						errhint("Valid states are scheduled, ready, running, retrying, waiting, and dead.")));
+		raise_invalid(errmsg("cannot cancel jobs that have finished"),
+					  errhint("Valid states are scheduled, ready, running, retrying, waiting, and dead."));
 	choice.states &= unfinished_states;
 
 	const int64 count = cancel_chosen(queue, &choice, force_argument(fcinfo, arg_after_job_choice));

@@ -53,8 +53,7 @@ job_states_argument(FunctionCallInfo fcinfo, int argno)
 	List *names;
 	ListCell *cell;
 
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("state");
+	require_argument(fcinfo, argno, "state");
 
 	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 	bool is_valid = SplitIdentifierString(pstrdup(given), ',', &names) && names != NIL;
@@ -65,10 +64,10 @@ job_states_argument(FunctionCallInfo fcinfo, int argno)
 		states |= state_named((char *) lfirst(cell));
 	}
 	if (!is_valid)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid state \"%s\"", excerpt(given)),
-				 errhint("Valid states are scheduled, ready, running, retrying, waiting, dead, completed, cancelled, "
-						 "expired, and replaced. Separate several with commas.")));
+		raise_invalid(
+			errmsg("invalid state \"%s\"", excerpt(given)),
+			errhint("Valid states are scheduled, ready, running, retrying, waiting, dead, completed, cancelled, "
+					"expired, and replaced. Separate several with commas."));
 	return states;
 }
 
@@ -101,11 +100,9 @@ job_choice_arguments(FunctionCallInfo fcinfo, const char *everything_hint)
 											  .has_errors = true,
 											  .has_states = true});
 	if (changes && choice.error != nullptr && VARSIZE_ANY_EXHDR(choice.error) == 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("error must not be empty"),
-						errhint("%s", everything_hint)));
+		raise_invalid(errmsg("error must not be empty"), errhint("%s", everything_hint));
 	if (changes && !any && !choice.filter.is_given)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("no criterion for jobs is given"),
-						errhint("%s", everything_hint)));
+		raise_invalid(errmsg("no criterion for jobs is given"), errhint("%s", everything_hint));
 	return choice;
 }
 

@@ -7,7 +7,6 @@
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
-#include "server/settings.h"
 #include "timer_store/cron_runs.h"
 #include "timers/timers.h"
 #include "workqueue/flows/job_finder.h"

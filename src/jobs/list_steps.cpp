@@ -3,9 +3,7 @@
  *
  * Raises. Locks: only tables. Runs in backends, also on a standby.
  */
-#include <algorithm>
 #include <array>
-#include <bit>
 
 #include "jobs/reader.h"
 #include "message/paging.h"
@@ -92,15 +90,8 @@ read_options(StepList *list)
 
 	list->only = (Only) (std::ranges::find(only_words, word) - only_words);
 	if (list->only == only_all)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("invalid value \"%s\" for option \"only\"", excerpt(word)),
-						errhint("Valid values are steps, jobs, unfinished, dead, dependents, and strict.")));
-}
-
-Cell
-step_time_cell(TimestampTz at)
-{
-	return null_if(at == DT_NOEND, at);
+		raise_invalid(errmsg("invalid value \"%s\" for option \"only\"", excerpt(word)),
+					  errhint("Valid values are steps, jobs, unfinished, dead, dependents, and strict."));
 }
 
 void
@@ -114,8 +105,8 @@ put_step(StepList *list, const JobStep &step, int number)
 	put_row(list->fcinfo,
 			{step_name_shown(step.name), step_kind_name(step.kind), state, datum_cell(step.result, step.result == 0),
 			 count(step.total), count(step.ended), count(step.completed), nullptr, nullptr, nullptr, step.created_at,
-			 step_time_cell(step.written_at),
-			 null_if(step.kind == StepKind::needs || step.outcome != nullptr, step_time_cell(step.deadline)),
+			 time_unless_noend(step.written_at),
+			 null_if(step.kind == StepKind::needs || step.outcome != nullptr, time_unless_noend(step.deadline)),
 			 position_text('f', {only_steps, number, 0}, step_name_shown(step.name))});
 	list->rows_left--;
 }
@@ -160,7 +151,7 @@ put_linked(StepList *list, const JobLink &link, Only part, const char *state, co
 			{link.step, part == only_jobs ? "job" : "dependent", state, datum_cell(end.result, end.result == 0),
 			 nullptr, nullptr, nullptr, null_if(part != only_jobs, link.need_name),
 			 job_finder_queue_name(&list->finder, job.queue_id), (const pg_uuid_t *) job.id.bytes, nullptr,
-			 step_time_cell(end.written_at), nullptr, position_text('f', {part, id[0], id[1]}, link.step)});
+			 time_unless_noend(end.written_at), nullptr, position_text('f', {part, id[0], id[1]}, link.step)});
 	list->rows_left--;
 }
 

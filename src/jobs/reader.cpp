@@ -367,16 +367,9 @@ job_reader_close(JobReader *reader)
 void
 job_reader_require_queue(const JobReader *reader)
 {
-	IndexScan scan;
-
-	if (reader->has_queue)
-		return;
-	index_scan_open(&scan, reader->timers.table, reader->timers.by_queue, reader->snapshot);
-
-	const bool has_timers = index_scan_first(&scan, {reader->tenant, reader->name});
-
-	index_scan_close(&scan);
-	if (!has_timers && !dead_letters_wait_for(reader->tenant, reader->name))
+	if (!reader->has_queue &&
+		!table_has_row(Table::log_timers, {1, 2, 3}, {reader->tenant, reader->name}, reader->snapshot) &&
+		!dead_letters_wait_for(reader->tenant, reader->name))
 		raise_queue_not_found(reader->name);
 }
 
@@ -431,15 +424,14 @@ job_type_of(const Job *job)
 core::Uuid
 message_id_argument(FunctionCallInfo fcinfo, int argno)
 {
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("message_id");
+	require_argument(fcinfo, argno, "message_id");
 
 	const core::Uuid id = uuid_from_datum(PG_GETARG_DATUM(argno));
 
 	/* an empty result would hide the caller's mistake */
 	if (!core::uuid7_is_one(id))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s is not a message id", uuid_text(id)),
-						errhint("Message ids are UUIDs of version 7; queen.push() and queen.enqueue() return them.")));
+		raise_invalid(errmsg("%s is not a message id", uuid_text(id)),
+					  errhint("Message ids are UUIDs of version 7; queen.push() and queen.enqueue() return them."));
 	return id;
 }
 

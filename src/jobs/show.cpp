@@ -3,7 +3,6 @@
  *
  * Raises. Locks: only tables. Runs in backends, also on a standby.
  */
-#include <algorithm>
 
 #include "core/uuid7.h"
 #include "jobs/choice.h"
@@ -13,11 +12,11 @@
 #include "message/json_text.h"
 #include "message/redriven.h"
 #include "server/calls/result_rows.h"
-#include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
 #include "workqueue/put/dedup.h"
+#include "workqueue/put/key_holder.h"
 #include "workqueue/rows/keys.h"
 #include "server/calls/clipping.h"
 
@@ -74,25 +73,9 @@ showing_close(Showing *showing)
 }
 
 Cell
-time_cell(TimestampTz at)
-{
-	return null_if(at == DT_NOEND, at);
-}
-
-Cell
 optional_cell(Datum datum)
 {
 	return datum_cell(datum, datum == 0);
-}
-
-Cell
-header_cell(Jsonb *headers, const char *name)
-{
-	const JsonbValue *value = jsonb_member(headers, name);
-
-	if (value == nullptr || value->type != jbvString)
-		return nullptr;
-	return Name{value->val.string.val, value->val.string.len};
 }
 
 struct Period
@@ -156,26 +139,26 @@ put_job(Showing *showing, const Job *job, const char *resume_after)
 							  optional_cell(job->payload),
 							  optional_cell(job->headers),
 							  priority_text(job->priority),
-							  header_cell(headers, key_header),
+							  jsonb_cstring(headers, key_header),
 							  job->attempts,
 							  job_max_attempts(reader->queue.options.max_delivery_attempts, PointerGetDatum(headers)),
 							  wait.reason,
 							  wait.detail,
-							  time_cell(wait.until),
-							  time_cell(message_id_minted_at(earlier_ids(job->id, job->headers).first)),
-							  time_cell(job->enqueued_at),
-							  time_cell(job->run_at),
-							  time_cell(attempt.from),
-							  time_cell(job->visible_until),
-							  time_cell(job->finished_at),
-							  time_cell(job->expires_at),
+							  time_unless_noend(wait.until),
+							  time_unless_noend(message_id_minted_at(earlier_ids(job->id, job->headers).first)),
+							  time_unless_noend(job->enqueued_at),
+							  time_unless_noend(job->run_at),
+							  time_unless_noend(attempt.from),
+							  time_unless_noend(job->visible_until),
+							  time_unless_noend(job->finished_at),
+							  time_unless_noend(job->expires_at),
 							  duration_cell(attempt),
 							  optional_cell(job->last_error),
 							  optional_cell(attempts),
 							  of_history(finished_col_result),
 							  holder != nullptr ? Cell(holder->pid) : nullptr,
 							  holder != nullptr ? holder->application_name : nullptr,
-							  header_cell(headers, producer_header),
+							  jsonb_cstring(headers, producer_header),
 							  job->timer_key.data != nullptr ? Cell(job->timer_key) : nullptr,
 							  resume_after});
 }
@@ -183,15 +166,13 @@ put_job(Showing *showing, const Job *job, const char *resume_after)
 bool
 is_oldest_first(FunctionCallInfo fcinfo)
 {
-	if (PG_ARGISNULL(arg_order_by))
-		raise_null_argument("order_by");
+	require_argument(fcinfo, arg_order_by, "order_by");
 
 	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(arg_order_by));
 
 	if (strcmp(given, "newest") != 0 && strcmp(given, "oldest") != 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for order_by", excerpt(given)),
-				 errhint("Valid values are newest and oldest.")));
+		raise_invalid(errmsg("invalid value \"%s\" for order_by", excerpt(given)),
+					  errhint("Valid values are newest and oldest."));
 	return strcmp(given, "oldest") == 0;
 }
 
@@ -214,14 +195,13 @@ Ids
 ids_of_dedup_key(const JobReader *reader, Name dedup_key)
 {
 	const core::Uuid hash = dedup_hash_of(dedup_key);
-	IndexScan scan;
 	Ids ids = {};
 
-	index_scan_open(&scan, Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, AccessShareLock,
-					reader->snapshot);
-	if (reader->has_queue && index_scan_first(&scan, {reader->queue.log_id, &hash}))
-		ids.append(uuid_from_datum(slot_datum(scan.slot, job_key_col_message_id)));
-	index_scan_close(&scan);
+	if (reader->has_queue)
+		(void) find_row(
+			Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, AccessShareLock,
+			{reader->queue.log_id, &hash}, [&](TupleTableSlot *slot) { ids.append(job_key_read(slot).id); },
+			reader->snapshot);
 	return ids;
 }
 
@@ -299,9 +279,8 @@ SQL_FUNCTION(queen_list_jobs)
 	Showing showing;
 
 	if (dedup_key.data != nullptr && !PG_ARGISNULL(arg_message_ids))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("message_ids cannot be combined with dedup_key"),
-				 errhint("A dedup_key selects a single job.")));
+		raise_invalid(errmsg("message_ids cannot be combined with dedup_key"),
+					  errhint("A dedup_key selects a single job."));
 	choice.oldest_first = is_oldest_first(fcinfo);
 	/* neither a search nor a complete list may miss anything */
 	choice.may_skip = page.max_rows != no_limit && !choice.filter.is_given && choice.error == nullptr;

@@ -4,12 +4,12 @@
  * Raises. Locks, to the end of the transaction: the step; then, without waiting, the row of a job that waits for it. Runs
  * in backends, at any isolation level.
  */
-#include <utility>
 
 #include "jobs/bare_keys.h"
 #include "jobs/steering.h"
 #include "queue/node.h"
 #include "server/calls/json_fields.h"
+#include "server/calls/uuids.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "workqueue/end/waiting_jobs.h"

@@ -50,10 +50,9 @@ void
 job_delete_letter(JobReader *reader, const Job *job)
 {
 	if (!delete_row_unless_changed(reader->dead, &job->slot->tts_tid, reader->snapshot))
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("could not remove dead letter %lld because a trigger keeps it", (long long) job->dead_id),
-				 errhint("Disable the BEFORE DELETE trigger on queen.dead_letters.")));
+		raise_wrong_state(
+			errmsg("could not remove dead letter %lld because a trigger keeps it", (long long) job->dead_id),
+			errhint("Disable the BEFORE DELETE trigger on queen.dead_letters."));
 	CommandCounterIncrement();
 }
 
@@ -78,7 +77,7 @@ job_has_arrived(JobReader *reader, const core::Uuid &id, JobPlace place)
 		index_scan_open_dirty(&scan, reader->dead, reader->dead_by_id);
 		found = index_scan_first(&scan, {&id});
 	}
-	found = found && !row_is_visible(scan.table, scan.slot, reader->snapshot);
+	found = found && !table_tuple_satisfies_snapshot(scan.table, scan.slot, reader->snapshot);
 	if (found && TransactionIdIsValid(scan.dirty.xmin))
 		wait_for_row_owner(&scan);
 	index_scan_close(&scan);
@@ -104,7 +103,6 @@ raise_job_locked(Name queue, const core::Uuid &id)
 					name_to_cstring(queue)),
 			 errdetail("Another open transaction has added or changed the job, or is erasing messages of the queue."),
 			 errhint("Retry the transaction.")));
-	pg_unreachable();
 }
 
 } // namespace queen

@@ -40,7 +40,8 @@ is_arriving(const JobReader *reader, const core::Uuid &id)
 
 		index_scan_open_dirty(&scan, table, by_id);
 
-		const bool found = index_scan_first(&scan, {&id}) && !row_is_visible(table, scan.slot, reader->snapshot);
+		const bool found =
+			index_scan_first(&scan, {&id}) && !table_tuple_satisfies_snapshot(table, scan.slot, reader->snapshot);
 
 		index_scan_close(&scan);
 		return found;
@@ -118,15 +119,13 @@ SQL_FUNCTION(queen_wait_job)
 					  result_row_type(fcinfo)};
 	const WaitCalls calls = {look_and_commit, &watch, false, watch.queue};
 
-	if (PG_ARGISNULL(2))
-		raise_null_argument("timeout");
+	require_argument(fcinfo, 2, "timeout");
 	json_object_read(json_field_jsonb(fcinfo->args[3]), "options", {}, nullptr, "option");
 
-	const int64 timeout = interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, max_wait);
+	const int64 timeout = interval_argument(fcinfo, 2, "timeout", 0, max_wait);
 
 	queue_note_awaited(watch.queue, timeout);
-	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
 	(void) wait_for_work(&calls, timeout);
 	flush_commits_of_others();
 	transaction_clock_start();

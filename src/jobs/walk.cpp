@@ -278,7 +278,7 @@ skip_to_mark(JobWalk *walk, const Stretch *stretch, Bounds bounds)
 	scan_open(walk, stretch->range, not_dead(walk));
 	scan_start(walk, stretch, {bounds.from, Min(bounds.to, mark - 1)});
 	for (; rows < probed_rows && index_scan_next(&walk->scan); rows++)
-		dead += !row_is_visible(reader->messages.table, walk->scan.slot, reader->snapshot);
+		dead += !table_tuple_satisfies_snapshot(reader->messages.table, walk->scan.slot, reader->snapshot);
 	scan_close(walk);
 	if (rows < probed_rows || dead < rows / 2)
 		return bounds.from;

@@ -401,12 +401,10 @@ admission_open(Admission *admission, const QueueRow *queue, int64 group_id, Read
 	if (!admission->limited)
 		return;
 	if (shared_ledger == nullptr)
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("could not enforce the limits of queue \"%s\" because queen is not preloaded", queue->name),
-			 errhint("Add queen to shared_preload_libraries, or set the limits to \"off\"."),
-			 admission->limits.overrides.any ? errdetail("queen.list_key_limits() shows limits of single keys.") : 0));
+		raise_wrong_state(
+			errmsg("could not enforce the limits of queue \"%s\" because queen is not preloaded", queue->name),
+			errhint("Add queen to shared_preload_libraries, or set the limits to \"off\"."),
+			admission->limits.overrides.any ? errdetail("queen.list_key_limits() shows limits of single keys.") : 0);
 	/* in the caller's memory context, which outlives those of single rows */
 	admission->deliveries.reserve(1);
 	admission_release_now();

@@ -65,7 +65,7 @@ open_scan(IndexScan *scan, LOCKMODE mode)
 }
 
 void
-store_summary(QueueTable *queues, QueueRow *queue, const ledger::Overrides &summary)
+store_summary(QueueRow *queue, const ledger::Overrides &summary)
 {
 	if (summary == overrides_of(queue))
 		return;
@@ -74,7 +74,7 @@ store_summary(QueueTable *queues, QueueRow *queue, const ledger::Overrides &summ
 								 : psprintf("{\"in_flight\": %s, \"rate\": %s, \"interval\": %lld}",
 											summary.in_flight ? "true" : "false", summary.rate ? "true" : "false",
 											(long long) summary.interval));
-	queue_write_locked(queues, queue);
+	queue_write_locked(queue);
 }
 
 } // namespace
@@ -87,17 +87,13 @@ overrides_of(const QueueRow *queue)
 	if (summary == nullptr)
 		return {};
 
-	const JsonbValue *interval = jsonb_member(summary, "interval");
 	const auto is_true = [&](const char *name) {
 		const JsonbValue *value = jsonb_member(summary, name);
 
 		return value != nullptr && value->type == jbvBool && value->val.boolean;
 	};
 
-	return {true, is_true("in_flight"), is_true("rate"),
-			interval != nullptr && interval->type == jbvNumeric
-				? DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(interval->val.numeric)))
-				: 0};
+	return {true, is_true("in_flight"), is_true("rate"), jsonb_integer(summary, "interval", 0)};
 }
 
 Override
@@ -154,7 +150,7 @@ next_held_key(int64 queue_id, int64 after)
 }
 
 void
-override_store(QueueTable *queues, QueueRow *queue, int64 key, Name name, const Override &own)
+override_store(QueueRow *queue, int64 key, Name name, const Override &own)
 {
 	Datum values[key_limit_cols] = {Int64GetDatum(queue->queue_id),
 									Int64GetDatum(key),
@@ -194,7 +190,7 @@ override_store(QueueTable *queues, QueueRow *queue, int64 key, Name name, const 
 			summary = {};
 		index_scan_close(&scan);
 	}
-	store_summary(queues, queue, summary);
+	store_summary(queue, summary);
 	/* this transaction's own dequeues must find the key, too */
 	report({scope_id(own_install_id(), queue->queue_id), key});
 }
@@ -202,16 +198,13 @@ override_store(QueueTable *queues, QueueRow *queue, int64 key, Name name, const 
 bool
 override_remove(const pg_uuid_t *tenant, Name queue, int64 key)
 {
-	QueueTable queues;
 	QueueRow row;
 	bool found;
 
-	queue_table_open(&queues, RowExclusiveLock);
-	found = queue_find(&queues, tenant, queue, &row) && overrides_of(&row).any &&
-			override_find(row.queue_id, key) != ledger::no_override && queue_lock(&queues, tenant, queue, &row);
+	found = queue_find(tenant, queue, &row) && overrides_of(&row).any &&
+			override_find(row.queue_id, key) != ledger::no_override && queue_lock(tenant, queue, &row);
 	if (found)
-		override_store(&queues, &row, key, {}, ledger::no_override);
-	queue_table_close(&queues);
+		override_store(&row, key, {}, ledger::no_override);
 	return found;
 }
 

@@ -36,7 +36,7 @@ ledger::NextOverride override_from(int64 queue_id, int64 key);
 int64 next_held_key(int64 queue_id, int64 after);
 
 /* Replace a key's override; no_override removes it. The caller has locked the queue's row. */
-void override_store(QueueTable *queues, QueueRow *queue, int64 key, Name name, const ledger::Override &own);
+void override_store(QueueRow *queue, int64 key, Name name, const ledger::Override &own);
 
 /* Remove a key's override, waiting for the queue's row. Returns false if there is none. */
 bool override_remove(const pg_uuid_t *tenant, Name queue, int64 key);

@@ -6,8 +6,6 @@
  */
 #include "limits/rate_rows.h"
 
-#include <algorithm>
-
 #include "limits/admission.h"
 #include "limits/overrides.h"
 #include "server/memory/kept_array.h"
@@ -206,20 +204,21 @@ rate_rows_insert(const ledger::ScopeId &scope, const Deliveries &deliveries, int
 bool
 rate_rows_read(const ledger::ScopeId &scope, int64 key, TimestampTz after, Deliveries *deliveries, int64 most)
 {
-	Relation table = open_table(Table::recent_deliveries, AccessShareLock);
-	const bool by_key = key != ledger::no_key;
-	Relation index =
-		by_key ? open_index(table, {col_queue_id + 1, col_key_hash + 1, col_delivered_at + 1}, AccessShareLock, false)
-			   : open_index(table, {col_queue_id + 1, col_group_id + 1, col_expires_at + 1, col_serial + 1},
-							AccessShareLock);
 	IndexScan scan;
 	bool all;
 
-	index_scan_open(&scan, table, index);
-	if (by_key)
+	if (key != ledger::no_key)
+	{
+		index_scan_open(&scan, Table::recent_deliveries, {col_queue_id + 1, col_key_hash + 1, col_delivered_at + 1},
+						AccessShareLock, nullptr, false);
 		index_scan_start(&scan, {scope.queue_id, key, {key_above, after}});
+	}
 	else
+	{
+		index_scan_open(&scan, Table::recent_deliveries,
+						{col_queue_id + 1, col_group_id + 1, col_expires_at + 1, col_serial + 1}, AccessShareLock);
 		index_scan_start(&scan, {scope.queue_id, scope.group_id, {key_above, after}});
+	}
 	while (deliveries->count <= most && index_scan_next(&scan))
 	{
 		const StoredDelivery row = {slot_int8(scan.slot, col_key_hash), std::abs(slot_int8(scan.slot, col_serial)),
@@ -230,8 +229,6 @@ rate_rows_read(const ledger::ScopeId &scope, int64 key, TimestampTz after, Deliv
 	}
 	all = deliveries->count <= most;
 	index_scan_close(&scan);
-	index_close(index, AccessShareLock);
-	table_close(table, NoLock);
 	drop_copies(deliveries);
 	return all;
 }

@@ -6,7 +6,6 @@
 #include "limits/shared_ledger.h"
 
 #include "server/clock.h"
-#include "server/memory/shared_memory.h"
 #include "server/settings.h"
 
 namespace queen
@@ -40,14 +39,8 @@ forget_database(Oid database)
 		with_ledger(number, [&](ledger::Ledger &data) { ledger::forget_database(data, database); });
 }
 
-void
-ledger_init()
-{
-	static constinit const SharedPart part = {"queen limits",  0,	   lay_out, attach_to<shared_ledger>,
-											  forget_database, measure};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart ledger_shared_part = {"queen limits",  0,	  lay_out, attach_to<shared_ledger>,
+												 forget_database, measure};
 
 ledger::Now
 ledger_now()

@@ -7,6 +7,7 @@
 #define QUEEN_LIMITS_SHARED_LEDGER_H
 
 #include "core/ledger/ledger.h"
+#include "server/memory/shared_memory.h"
 #include "server/pg.h"
 
 namespace queen
@@ -26,8 +27,7 @@ struct SharedLedger
 
 extern SharedLedger *shared_ledger;
 
-/* Called once by _PG_init. */
-void ledger_init();
+extern const SharedPart ledger_shared_part;
 
 ledger::Now ledger_now();
 

@@ -66,13 +66,12 @@ messages_argument(FunctionCallInfo fcinfo, int argno, const char *single)
 {
 	Jsonb *messages;
 
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("messages");
+	require_argument(fcinfo, argno, "messages");
 	messages = PG_GETARG_JSONB_P(argno);
 	keep_memory_for(Size{16} * VARSIZE(messages));
 	if (!JB_ROOT_IS_ARRAY(messages) || JB_ROOT_IS_SCALAR(messages))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("messages must be a JSON array"),
-						errhint("Each of its elements is a message; %s takes a single one.", single)));
+		raise_invalid(errmsg("messages must be a JSON array"),
+					  errhint("Each of its elements is a message; %s takes a single one.", single));
 	return messages;
 }
 
@@ -104,12 +103,10 @@ batch_keys_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, const c
 		return nullptr;
 	keys = PG_GETARG_JSONB_P(argno);
 	if (!JB_ROOT_IS_ARRAY(keys) || JB_ROOT_IS_SCALAR(keys))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%ss must be a JSON array", what),
-						errhint("Give a string or null for each message.")));
+		raise_invalid(errmsg("%ss must be a JSON array", what), errhint("Give a string or null for each message."));
 	if (JB_ROOT_COUNT(keys) != messages)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%ss has %u elements for %u messages", what, JB_ROOT_COUNT(keys), messages),
-						errhint("Give a string or null for each message.")));
+		raise_invalid(errmsg("%ss has %u elements for %u messages", what, JB_ROOT_COUNT(keys), messages),
+					  errhint("Give a string or null for each message."));
 	return keys;
 }
 
@@ -121,8 +118,8 @@ batch_key_next(JsonbIterator **elements, uint32 i, Name *key, const char *what)
 	if (value.type == jbvNull)
 		return false;
 	if (value.type != jbvString)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%ss element %u must be a string", what, i),
-						errhint("Give a string or null for each message.")));
+		raise_invalid(errmsg("%ss element %u must be a string", what, i),
+					  errhint("Give a string or null for each message."));
 	*key = name_from_text(cstring_to_text_with_len(value.val.string.val, value.val.string.len), what);
 	return true;
 }

@@ -5,7 +5,6 @@
  */
 #include "message/arrays.h"
 
-#include "message/arguments.h"
 #include "message/headers.h"
 #include "message/job_type.h"
 #include "message/json_text.h"
@@ -24,11 +23,9 @@ void
 check_length(const ArrayArgument *array, const ArrayArgument *first)
 {
 	if (array->is_given && array->count != first->count)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg_plural("%s has %d element, but %s has %d", "%s has %d elements, but %s has %d",
-							   (unsigned long) array->count, array->name, array->count, first->name, first->count),
-				 errhint("Give each array an element for every message; use null where a message has none.")));
+		raise_invalid(errmsg_plural("%s has %d element, but %s has %d", "%s has %d elements, but %s has %d",
+									(unsigned long) array->count, array->name, array->count, first->name, first->count),
+					  errhint("Give each array an element for every message; use null where a message has none."));
 }
 
 const ArrayArgument *
@@ -47,7 +44,6 @@ raise_not_one_content(const Contents *contents, int i)
 			 errmsg("exactly one of %s and %s must be null", element_name(&contents->messages, i),
 					element_name(&contents->payloads, i)),
 			 errhint("A message is either JSON or bytes.")));
-	pg_unreachable();
 }
 
 } // namespace
@@ -70,9 +66,8 @@ array_argument(FunctionCallInfo fcinfo, int argno, const char *name, const Conte
 	/* the server copies a parameter several times, and so does a push */
 	keep_memory_for(Size{6} * VARSIZE(array));
 	if (ARR_NDIM(array) > 1)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%s must have one dimension, not %d", name, ARR_NDIM(array)),
-						errhint("Pass a flat array with an element for each message. JSON goes into it as text.")));
+		raise_invalid(errmsg("%s must have one dimension, not %d", name, ARR_NDIM(array)),
+					  errhint("Pass a flat array with an element for each message. JSON goes into it as text."));
 	if (ARR_NDIM(array) == 1)
 	{
 		if (ARR_DIMS(array)[0] > max_messages)
@@ -153,9 +148,8 @@ headers_element(const ArrayArgument *array, int i)
 		return headers_with_type(nullptr, type);
 	check_element(array, i, [&] { headers = json_text_to_jsonb(array->bytes(i)); });
 	if (!JB_ROOT_IS_OBJECT(headers))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s must be a JSON object", element_name(array, i)),
-				 errhint("For example: '{\"trace\": \"abc\"}'. A message without headers has a null element.")));
+		raise_invalid(errmsg("%s must be a JSON object", element_name(array, i)),
+					  errhint("For example: '{\"trace\": \"abc\"}'. A message without headers has a null element."));
 	return headers;
 }
 

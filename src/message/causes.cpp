@@ -5,8 +5,6 @@
  */
 #include "message/causes.h"
 
-#include <algorithm>
-
 #include "server/calls/clipping.h"
 #include "server/calls/json_fields.h"
 

@@ -3,12 +3,13 @@
  *
  * Raises. Locks: the table, and the rows that it deletes.
  */
-#include <algorithm>
 
 #include "message/dead_letters.h"
+#include "server/calls/json_writer.h"
 #include "server/calls/uuids.h"
 
 #include "server/clock_steps.h"
+#include "server/memory/row_context.h"
 #include "server/processes/agenda.h"
 
 namespace queen
@@ -30,32 +31,20 @@ dead_letter_insert(Datum *values, bool *nulls)
 core::Uuid
 dead_dedup_hash(TupleTableSlot *slot)
 {
-	Datum values[dead_cols];
-	bool nulls[dead_cols];
-
-	read_columns(slot, dead_cols, values, nulls);
-	return uuid_or_nil(values, nulls, dead_col_dedup_hash);
+	return slot_attisnull(slot, dead_col_dedup_hash + 1) ? core::Uuid{}
+														 : uuid_from_datum(slot_datum(slot, dead_col_dedup_hash));
 }
 
 int16
 dead_flow(TupleTableSlot *slot)
 {
-	Datum values[dead_cols];
-	bool nulls[dead_cols];
-
-	read_columns(slot, dead_cols, values, nulls);
-	return DatumGetInt16(nulls[dead_col_flow] ? 0 : values[dead_col_flow]);
+	return DatumGetInt16(slot_attisnull(slot, dead_col_flow + 1) ? 0 : slot_datum(slot, dead_col_flow));
 }
 
 static bool
 text_is(TupleTableSlot *slot, DeadColumn column, Name name)
 {
-	bool isnull;
-	const Datum value = slot_getattr(slot, column + 1, &isnull);
-	const text *found = isnull ? nullptr : DatumGetTextPP(value);
-
-	return found != nullptr && (int) VARSIZE_ANY_EXHDR(found) == name.size &&
-		   memcmp(VARDATA_ANY(found), name.data, (Size) name.size) == 0;
+	return !slot_attisnull(slot, column + 1) && varlena_bytes(slot_datum(slot, column)) == name_view(name);
 }
 
 bool
@@ -244,15 +233,9 @@ open_by_queue(IndexScan *scan, LOCKMODE mode)
 bool
 dead_letters_next_queue(int64 from, int64 *queue_id)
 {
-	IndexScan scan;
-	bool found;
-
-	open_by_queue(&scan, AccessShareLock);
-	found = index_scan_first(&scan, {{key_from, from}});
-	if (found)
-		*queue_id = slot_int8(scan.slot, dead_col_queue_id);
-	index_scan_close(&scan);
-	return found;
+	return find_row(
+		Table::dead_letters, {dead_col_queue_id + 1, dead_col_dead_id + 1}, AccessShareLock, {{key_from, from}},
+		[&](TupleTableSlot *slot) { *queue_id = slot_int8(slot, dead_col_queue_id); }, nullptr, false);
 }
 
 bool
@@ -292,13 +275,13 @@ dead_letters_expire_step(const QueueRow *queue, TimestampTz before, DeadLetterEx
 
 /* Is the letter past the dead_retention of the queue with its name, or the default if there is none? */
 static bool
-is_expired(QueueTable *queues, TupleTableSlot *slot, TimestampTz now, QueueRow *queue)
+is_expired(TupleTableSlot *slot, TimestampTz now, QueueRow *queue)
 {
 	const text *name = DatumGetTextPP(slot_datum(slot, dead_col_queue));
 	const pg_uuid_t *tenant = DatumGetUUIDP(slot_datum(slot, dead_col_tenant));
 	const TimestampTz dead_at = slot_int8(slot, dead_col_dead_at);
 
-	if (!queue_find(queues, tenant, {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)}, queue))
+	if (!queue_find(tenant, {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)}, queue))
 		*queue = {};
 	if (queue->options.dead_retention == option_off)
 		return false;
@@ -311,31 +294,25 @@ dead_letters_expire_of_no_queue(int64 *after, TimestampTz now, DeadLetterExpired
 {
 	constexpr int most = 1000;
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen dead letter", ALLOCSET_DEFAULT_SIZES);
-	QueueTable queues;
 	IndexScan scan;
 	int count = 0;
 	int kept = 0;
 
 	open_by_queue(&scan, RowExclusiveLock);
-	queue_table_open(&queues, AccessShareLock);
 	index_scan_start(&scan, {dead_of_no_queue, {key_above, *after}});
 	PushActiveSnapshot(scan.snapshot);
 	for (; count < most && index_scan_next(&scan); count++)
-	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		ItemPointerData tid = scan.slot->tts_tid;
-		QueueRow queue;
+		with_row_context(per_row, [&] {
+			ItemPointerData tid = scan.slot->tts_tid;
+			QueueRow queue;
 
-		*after = slot_int8(scan.slot, dead_col_dead_id);
-		if (is_expired(&queues, scan.slot, now, &queue) &&
-			delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept) && queue.queue_id != dead_of_no_queue)
-			expired(&queue, scan.slot);
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	}
+			*after = slot_int8(scan.slot, dead_col_dead_id);
+			if (is_expired(scan.slot, now, &queue) && delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept) &&
+				queue.queue_id != dead_of_no_queue)
+				expired(&queue, scan.slot);
+		});
 	PopActiveSnapshot();
 	index_scan_close(&scan);
-	queue_table_close(&queues);
 	MemoryContextDelete(per_row);
 	CommandCounterIncrement();
 	return count == most;

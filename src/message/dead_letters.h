@@ -8,7 +8,6 @@
 #include "queue/queues.h"
 #include "server/calls/errors.h"
 #include "server/pg.h"
-#include "server/tables/table_access.h"
 
 namespace queen
 {

@@ -5,8 +5,6 @@
  */
 #include "message/delivery_tag.h"
 
-#include <algorithm>
-
 namespace queen
 {
 

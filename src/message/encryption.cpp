@@ -5,8 +5,6 @@
  */
 #include "message/encryption.h"
 
-#include <string_view>
-
 namespace queen
 {
 
@@ -42,34 +40,30 @@ encryption_check(Name queue, bool is_encrypted, StoredValue content)
 	if (is_envelope(content))
 		return !is_encrypted;
 	if (is_encrypted)
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("queue \"%s\" takes only encrypted messages", name_to_cstring(queue)),
-			 errhint(
-				 "Give this client the codec. To allow both kinds, set the queue's option \"encrypted\" to false.")));
+		raise_wrong_state(
+			errmsg("queue \"%s\" takes only encrypted messages", name_to_cstring(queue)),
+			errhint("Give this client the codec. To allow both kinds, set the queue's option \"encrypted\" to false."));
 	return false;
 }
 
 bool
 encryption_begin(const pg_uuid_t *tenant, Name queue)
 {
-	QueueTable queues;
 	QueueRow row;
 
 	if (!queue_find(tenant, queue, &row))
 		return false;
 	if (row.options.encrypted || queue_option_is_set(&row, "encrypted"))
 		return true;
-	queue_table_open(&queues, RowExclusiveLock);
+	Relation table = open_table(Table::queues, RowExclusiveLock);
+
 	/* if another transaction has the row, a later message does this */
-	if (lock_row(queues.table, &row.tid, GetLatestSnapshot(), false, LockTupleNoKeyExclusive) == TM_Ok)
+	if (lock_row(table, &row.tid, GetLatestSnapshot(), false, LockTupleNoKeyExclusive) == TM_Ok)
 	{
 		queue_set_extra(&row, encrypted_extra, "{}");
-		queue_write_locked(&queues, &row);
-		CommandCounterIncrement();
+		queue_write_locked(&row);
 	}
-	queue_table_close(&queues);
+	table_close(table, NoLock);
 	return true;
 }
 

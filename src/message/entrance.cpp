@@ -50,9 +50,8 @@ job_admit(const Entrance &entrance, const JobDraft &draft)
 		const char *flaw = results_header_flaw(writes);
 
 		if (flaw != nullptr && draft.origin == JobOrigin::sent)
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid header %s: %s", results_header, flaw),
-					 errhint("For example: [{\"queue\": \"results\", \"id\": \"report-7\"}].")));
+			raise_invalid(errmsg("invalid header %s: %s", results_header, flaw),
+						  errhint("For example: [{\"queue\": \"results\", \"id\": \"report-7\"}]."));
 		if (flaw != nullptr || !results_header_is_allowed(writes, entrance.role))
 			headers = jsonb_without(headers, results_header);
 	}

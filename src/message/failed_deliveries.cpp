@@ -5,12 +5,8 @@
  */
 #include "message/failed_deliveries.h"
 
-#include <atomic>
-
-#include "server/calls/errors.h"
 #include "server/calls/result_rows.h"
 #include "server/memory/kept_array.h"
-#include "server/memory/shared_cache.h"
 #include "server/transactions/test_mode.h"
 
 namespace queen
@@ -265,11 +261,11 @@ failed_delivery_head(const Key *key)
 }
 
 void
-failed_delivery_each(Oid install_id, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg), void *arg)
+failed_delivery_each(Oid install_id, FunctionRef<void(int64 partition_id, int64 group_id, int64 head)> fn)
 {
 	Failures::each(install_id, [&](const Key &key, const FailedHead &failed) {
 		if (failed.aborted > 0 && !is_of_message(&key))
-			fn(key.id, key.sub_id, failed.head, arg);
+			fn(key.id, key.sub_id, failed.head);
 	});
 }
 

@@ -9,6 +9,7 @@
 #ifndef QUEEN_MESSAGE_FAILED_DELIVERIES_H
 #define QUEEN_MESSAGE_FAILED_DELIVERIES_H
 
+#include "server/function_ref.h"
 #include "server/memory/containers.h"
 #include "server/memory/shared_cache.h"
 #include "server/pg.h"
@@ -51,8 +52,7 @@ inline constexpr int64 failed_delivery_settling = 10'000; /* microseconds */
 int64 failed_delivery_head(const CacheKey *cursor);
 
 /* Call fn for each cursor of this installation with a head whose delivery has rolled back. No lock is held meanwhile. */
-void failed_delivery_each(Oid install_id, void (*fn)(int64 partition_id, int64 group_id, int64 head, void *arg),
-						  void *arg);
+void failed_delivery_each(Oid install_id, FunctionRef<void(int64 partition_id, int64 group_id, int64 head)> fn);
 
 /*
  * Did this transaction's last claim of the cursor bury a message because of failures counted here? Then it must deliver

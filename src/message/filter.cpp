@@ -5,18 +5,16 @@
  */
 #include "message/filter.h"
 
-#include <algorithm>
-
 #include "message/headers.h"
 #include "message/job_type.h"
 #include "message/json_text.h"
 #include "message/redriven.h"
 #include "server/calls/call_site.h"
 #include "server/calls/clipping.h"
-#include "server/calls/errors.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
 
 namespace queen
 {
@@ -42,12 +40,9 @@ IdSet
 id_set_of(ArrayType *array)
 {
 	IdSet set = {};
-	Datum *ids;
-	bool *nulls;
-	int count;
+	const auto [ids, nulls, count] = array_elements(array);
 
 	set.create("queen filter ids");
-	deconstruct_array(array, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &ids, &nulls, &count);
 	for (int i = 0; i < count; i++)
 	{
 		if (nulls[i])
@@ -61,9 +56,8 @@ void
 check_object(Jsonb *value, const char *what)
 {
 	if (value != nullptr && !JB_ROOT_IS_OBJECT(value))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%s must be a JSON object, not %s", what, json_excerpt(value)),
-						errhint("Pass an object such as {\"customer\": 42}.")));
+		raise_invalid(errmsg("%s must be a JSON object, not %s", what, json_excerpt(value)),
+					  errhint("Pass an object such as {\"customer\": 42}."));
 }
 
 /* Every object contains the empty one, so that would select everything. */
@@ -71,21 +65,18 @@ void
 check_not_empty(Jsonb *value, const char *what, const char *hint)
 {
 	if (value != nullptr && JB_ROOT_COUNT(value) == 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("%s must not be %s", what, JsonbToCString(nullptr, &value->root, 0)), errhint("%s", hint)));
+		raise_invalid(errmsg("%s must not be %s", what, JsonbToCString(nullptr, &value->root, 0)), errhint("%s", hint));
 }
 
 /* Remove a member of the criterion headers, if it is a string. Its data is null otherwise. */
 Name
 take_string(Filter *filter, const char *name)
 {
-	const JsonbValue *value = jsonb_member(filter->headers, name);
+	const Name value = jsonb_string(filter->headers, name);
 
-	if (value == nullptr || value->type != jbvString)
-		return {};
-	filter->headers = jsonb_without(filter->headers, name);
-	return {value->val.string.val, value->val.string.len};
+	if (value.data != nullptr)
+		filter->headers = jsonb_without(filter->headers, name);
+	return value;
 }
 
 /* The same if it has this value. */
@@ -107,10 +98,9 @@ checked_id_suffix(Name given)
 	const char *suffix = name_to_cstring(given);
 
 	if (given.size < 8 || given.size > 12 || suffix[strspn(suffix, "0123456789abcdefABCDEF")] != '\0')
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("invalid value for queen_id_suffix: %s",
-							   json_string(pnstrdup(suffix, (Size) clipped_length(suffix, given.size, 64)))),
-						errhint("Pass the last 8 to 12 hexadecimal digits of a message id.")));
+		raise_invalid(errmsg("invalid value for queen_id_suffix: %s",
+							 json_string(pnstrdup(suffix, (Size) clipped_length(suffix, given.size, 64)))),
+					  errhint("Pass the last 8 to 12 hexadecimal digits of a message id."));
 	return suffix;
 }
 
@@ -144,8 +134,8 @@ take_computed_headers(Filter *filter, const FilterArguments &at)
 		if (const Name part = take_string(filter, "queen_error"); part.data != nullptr)
 			filter->error = cstring_to_text_with_len(part.data, part.size);
 		if (filter->error != nullptr && VARSIZE_ANY_EXHDR(filter->error) == 0)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("queen_error must not be empty"),
-							errhint("Pass a part of the error, such as \"timeout\".")));
+			raise_invalid(errmsg("queen_error must not be empty"),
+						  errhint("Pass a part of the error, such as \"timeout\"."));
 	}
 	/* or it would leave out the messages that have no headers */
 	if (filter->headers != given && JB_ROOT_COUNT(filter->headers) == 0)
@@ -193,11 +183,10 @@ check_predicate(const Filter *filter)
 	const JsonbValue *result = evaluate(filter, jsonb_parse("{}"), filter->vars);
 
 	if (result == nullptr || (result->type != jbvBool && result->type != jbvNull))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("matching must be a predicate, not %s",
-						excerpt(DatumGetCString(DirectFunctionCall1(jsonpath_out, PointerGetDatum(filter->matching))))),
-				 errhint("Write a comparison such as $.customer == 42, or wrap the path in exists().")));
+		raise_invalid(
+			errmsg("matching must be a predicate, not %s",
+				   excerpt(DatumGetCString(DirectFunctionCall1(jsonpath_out, PointerGetDatum(filter->matching))))),
+			errhint("Write a comparison such as $.customer == 42, or wrap the path in exists()."));
 }
 
 /* A redriven message has a new id, and earlier ones in its headers. */
@@ -227,21 +216,9 @@ meets_id_suffix(const char *suffix, Datum id)
 }
 
 bool
-is_named(const char *wanted, const char *name, Size size)
-{
-	return strlen(wanted) == size && memcmp(wanted, name, size) == 0;
-}
-
-bool
 meets_key(const char *wanted, Datum headers)
 {
-	const JsonbValue *key;
-
-	if (wanted == nullptr)
-		return true;
-	key = jsonb_member((Jsonb *) DatumGetPointer(headers), key_header);
-	return key != nullptr && key->type == jbvString &&
-		   is_named(wanted, key->val.string.val, (Size) key->val.string.len);
+	return wanted == nullptr || name_view(jsonb_string((Jsonb *) DatumGetPointer(headers), key_header)) == wanted;
 }
 
 bool
@@ -357,39 +334,39 @@ match(const Filter *filter, Datum id, Headers headers, Message message, PayloadT
 		return false;
 
 	const bool needs_type = filter->type.data != nullptr || filter->is_untyped || filter->binds_type;
-	MemoryContext caller = MemoryContextSwitchTo(filter->per_message);
 	MessageParts parts = {id, 0, 0};
 	bool result;
 
-	if (filter->ids.table != nullptr || filter->key != nullptr || filter->headers != nullptr || needs_type)
-		parts.headers = headers();
-	result = meets_ids(&filter->ids, &parts) && meets_key(filter->key, parts.headers);
-	if (result && needs_type)
-	{
-		parts.type = type_in_headers((Jsonb *) DatumGetPointer(parts.headers));
-		if (parts.type.data == nullptr)
+	with_row_context(filter->per_message, [&] {
+		if (filter->ids.table != nullptr || filter->key != nullptr || filter->headers != nullptr || needs_type)
+			parts.headers = headers();
+		result = meets_ids(&filter->ids, &parts) && meets_key(filter->key, parts.headers);
+		if (result && needs_type)
 		{
-			parts.message = message();
-			parts.type = parts.message != 0 ? type_in_message(parts.message) : payload_type();
+			parts.type = type_in_headers((Jsonb *) DatumGetPointer(parts.headers));
+			if (parts.type.data == nullptr)
+			{
+				parts.message = message();
+				parts.type = parts.message != 0 ? type_in_message(parts.message) : payload_type();
+			}
+			result = filter->is_untyped ? parts.type.data == nullptr
+										: filter->type.data == nullptr || is_same_type(parts.type, filter->type);
 		}
-		result = filter->is_untyped ? parts.type.data == nullptr
-									: filter->type.data == nullptr || is_same_type(parts.type, filter->type);
-	}
-	if (result)
-	{
-		if (parts.message == 0 && (filter->containing != nullptr || filter->matching != nullptr))
-			parts.message = message();
-		if (filter->needs_plaintext && jsonb_member((Jsonb *) DatumGetPointer(parts.message), codec_member) != nullptr)
+		if (result)
 		{
-			if (meets_containment(filter->headers, parts.headers))
-				refuse_encrypted(filter, &parts);
-			result = false;
+			if (parts.message == 0 && (filter->containing != nullptr || filter->matching != nullptr))
+				parts.message = message();
+			if (filter->needs_plaintext &&
+				jsonb_member((Jsonb *) DatumGetPointer(parts.message), codec_member) != nullptr)
+			{
+				if (meets_containment(filter->headers, parts.headers))
+					refuse_encrypted(filter, &parts);
+				result = false;
+			}
+			else
+				result = meets_json(filter, &parts);
 		}
-		else
-			result = meets_json(filter, &parts);
-	}
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(filter->per_message);
+	});
 	return result;
 }
 
@@ -440,8 +417,8 @@ filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at)
 		check_predicate(&filter);
 	}
 	else if (filter.vars != nullptr)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("vars cannot be used without matching"),
-						errhint("Pass a predicate that uses the variables, such as $.customer == $id.")));
+		raise_invalid(errmsg("vars cannot be used without matching"),
+					  errhint("Pass a predicate that uses the variables, such as $.customer == $id."));
 	filter.needs_plaintext =
 		at.everything_hint != nullptr && jsonb_member(filter.containing, codec_member) == nullptr &&
 		(filter.containing != nullptr || (filter.matching != nullptr && reads_message(filter.matching)));
@@ -487,7 +464,7 @@ filter_match_row(const Filter *filter, const PartColumns *columns, const Datum *
 		const Datum stored = part(columns->partition);
 		text *name = stored == 0 ? nullptr : DatumGetTextPP(stored);
 		const bool is_equal =
-			name != nullptr && is_named(filter->partition, VARDATA_ANY(name), VARSIZE_ANY_EXHDR(name));
+			name != nullptr && std::string_view(VARDATA_ANY(name), VARSIZE_ANY_EXHDR(name)) == filter->partition;
 
 		if (PointerGetDatum(name) != stored)
 			pfree(name);

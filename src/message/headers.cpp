@@ -18,15 +18,6 @@ namespace queen
 namespace
 {
 
-JsonbValue
-header_string(Name name)
-{
-	JsonbValue value = {jbvString};
-
-	value.val.string = {name.size, const_cast<char *>(name.data)};
-	return value;
-}
-
 /* Only the headers that are ours, or only the others. */
 Datum
 headers_of_one_side(Jsonb *headers, bool ours)
@@ -53,8 +44,7 @@ headers_argument(FunctionCallInfo fcinfo, int argno)
 		return nullptr;
 	headers = PG_GETARG_JSONB_P(argno);
 	if (!JB_ROOT_IS_OBJECT(headers))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("headers must be a JSON object"),
-						errhint("For example: '{\"trace\": \"abc\"}'.")));
+		raise_invalid(errmsg("headers must be a JSON object"), errhint("For example: '{\"trace\": \"abc\"}'."));
 	return headers;
 }
 
@@ -66,21 +56,21 @@ headers_build(Jsonb *given, const OwnHeaders &own, Oid producer)
 	JsonbPair pairs[6];
 	JsonbValue object = {jbvObject};
 	const auto add = [&](const char *name, JsonbValue value) {
-		pairs[object.val.object.nPairs++] = {header_string(name_from_cstring(name)), value};
+		pairs[object.val.object.nPairs++] = {json_string_value(name_from_cstring(name)), value};
 	};
 
 	/* in the order of jsonb: by length, then by bytes */
 	object.val.object = {0, pairs};
 	if (own.key.data != nullptr)
-		add(key_header, header_string(own.key));
+		add(key_header, json_string_value(own.key));
 	if (own.type.data != nullptr)
-		add(type_header, header_string(own.type));
+		add(type_header, json_string_value(own.type));
 	if (is_traced && *setting_tracestate() != '\0' && jsonb_member(given, "tracestate") == nullptr)
-		add("tracestate", header_string(name_from_cstring(setting_tracestate())));
+		add("tracestate", json_string_value(name_from_cstring(setting_tracestate())));
 	if (is_traced)
-		add("traceparent", header_string(name_from_cstring(setting_traceparent())));
+		add("traceparent", json_string_value(name_from_cstring(setting_traceparent())));
 	if (OidIsValid(producer))
-		add(producer_header, header_string(name_from_cstring(GetUserNameFromId(producer, false))));
+		add(producer_header, json_string_value(name_from_cstring(GetUserNameFromId(producer, false))));
 	/* or it would pass for a recorded one */
 	else if (jsonb_member(given, producer_header) != nullptr)
 		given = jsonb_without(given, producer_header);

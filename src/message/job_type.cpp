@@ -5,9 +5,6 @@
  */
 #include "message/job_type.h"
 
-#include <algorithm>
-#include <string_view>
-
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 
@@ -36,9 +33,9 @@ view_of(const JsonbValue *string)
 Name
 type_in_value(const JsonbValue *name)
 {
-	if (name == nullptr || name->type != jbvString || name->val.string.len == 0)
-		return {};
-	return type_clipped(name->val.string.val, name->val.string.len);
+	const Name type = json_string_of(name);
+
+	return type.size > 0 ? type_clipped(type.data, type.size) : Name{};
 }
 
 Name
@@ -223,8 +220,8 @@ type_argument(NullableDatum given)
 	const text *type = DatumGetTextPP(given.value);
 
 	if (VARSIZE_ANY_EXHDR(type) == 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("type must not be empty"),
-						errhint("Name what the job does, such as \"InvoiceJob\", or leave the type out.")));
+		raise_invalid(errmsg("type must not be empty"),
+					  errhint("Name what the job does, such as \"InvoiceJob\", or leave the type out."));
 	return type_clipped(VARDATA_ANY(type), (int) VARSIZE_ANY_EXHDR(type));
 }
 

@@ -86,11 +86,10 @@ raise_bad_position(FunctionCallInfo fcinfo, int argno)
 {
 	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("invalid value for after: %s",
-						   json_string(pnstrdup(given, (Size) clipped_length(given, (int) strlen(given), 100)))),
-					errhint("Pass the column resume_after of a row that %s() returned for the same other arguments.",
-							get_func_name(fcinfo->flinfo->fn_oid))));
+	raise_invalid(errmsg("invalid value for after: %s",
+						 json_string(pnstrdup(given, (Size) clipped_length(given, (int) strlen(given), 100)))),
+				  errhint("Pass the column resume_after of a row that %s() returned for the same other arguments.",
+						  get_func_name(fcinfo->flinfo->fn_oid)));
 }
 
 bool

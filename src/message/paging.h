@@ -16,8 +16,6 @@
 #ifndef QUEEN_MESSAGE_PAGING_H
 #define QUEEN_MESSAGE_PAGING_H
 
-#include <span>
-
 #include "server/pg.h"
 
 namespace queen

@@ -27,13 +27,10 @@ is_uuid(const char *value)
 core::Uuid
 id_member(Jsonb *origin, const char *key, const core::Uuid &otherwise)
 {
-	const JsonbValue *member = jsonb_member(origin, key);
-	const char *id;
+	const char *id = jsonb_cstring(origin, key);
 
-	if (member == nullptr || member->type != jbvString)
-		return otherwise;
-	id = pnstrdup(member->val.string.val, (Size) member->val.string.len);
-	return is_uuid(id) ? uuid_from_datum(DirectFunctionCall1(uuid_in, CStringGetDatum(id))) : otherwise;
+	return id != nullptr && is_uuid(id) ? uuid_from_datum(DirectFunctionCall1(uuid_in, CStringGetDatum(id)))
+										: otherwise;
 }
 
 } // namespace

@@ -5,8 +5,7 @@
  */
 #include "message/result_fields.h"
 
-#include <string_view>
-
+#include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/rights/rights.h"
 
@@ -17,12 +16,6 @@ namespace
 {
 
 constexpr double longest_result_ttl = 100.0 * 366 * SECS_PER_DAY;
-
-double
-float_of(const JsonbValue &number)
-{
-	return DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(number.val.numeric)));
-}
 
 JsonbValue
 write_field(const JsonbValue *write, std::string_view name)
@@ -57,7 +50,7 @@ write_flaw(const JsonbValue *write)
 	if (queue.type != jbvString || id.type != jbvString || (member.type != jbvString && member.type != jbvNull))
 		return "queue, id and member must be strings";
 	(void) name_from_text(cstring_to_text_with_len(queue.val.string.val, queue.val.string.len), "queue");
-	if (const double number = position.type == jbvNumeric ? float_of(position) : -1;
+	if (const double number = json_float_of(&position, -1);
 		position.type != jbvNull &&
 		(member.type == jbvNull || number < 0 || number > PG_INT32_MAX || number != std::floor(number)))
 		return "position needs a member, and must be an integer that is not negative";
@@ -104,7 +97,7 @@ results_header_is_allowed(const JsonbValue *writes, Oid role, const char *proven
 TimestampTz
 result_expiry(JsonbValue *ttl, TimestampTz now)
 {
-	double seconds = ttl->type == jbvNumeric ? float_of(*ttl) : 0;
+	double seconds = json_float_of(ttl);
 
 	if (ttl->type != jbvNumeric)
 	{
@@ -114,8 +107,7 @@ result_expiry(JsonbValue *ttl, TimestampTz now)
 				  ((double) interval->month * DAYS_PER_MONTH + interval->day) * SECS_PER_DAY;
 	}
 	if (seconds <= 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("the ttl of a result must be positive"),
-						errhint("Leave it out to keep the result.")));
+		raise_invalid(errmsg("the ttl of a result must be positive"), errhint("Leave it out to keep the result."));
 	return seconds > longest_result_ttl ? DT_NOEND : now + std::llround(seconds * USECS_PER_SEC);
 }
 

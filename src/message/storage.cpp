@@ -5,8 +5,6 @@
  */
 #include "message/storage.h"
 
-#include <span>
-
 #include "server/tables/relations.h"
 
 namespace queen

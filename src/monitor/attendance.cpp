@@ -5,8 +5,6 @@
  */
 #include "monitor/attendance.h"
 
-#include <algorithm>
-
 namespace queen
 {
 

@@ -16,6 +16,7 @@
 #include "queue/queues.h"
 #include "server/calls/result_rows.h"
 #include "server/memory/containers.h"
+#include "server/memory/row_context.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "workqueue/rows/message_rows.h"
@@ -33,26 +34,6 @@ struct Blockage
 	int64 offset;
 	TransactionId xid; /* the blocking transaction */
 };
-
-/* The running transaction that has locked or changed the row in the slot, if any. */
-TransactionId
-holder_of(TupleTableSlot *slot)
-{
-	const auto [xmax, infomask] = row_holder(slot);
-	TransactionId holder = InvalidTransactionId;
-	MultiXactMember *members;
-	int count;
-
-	if (!row_is_locked(slot))
-		return InvalidTransactionId;
-	if ((infomask & HEAP_XMAX_IS_MULTI) == 0)
-		return xmax;
-	count = GetMultiXactIdMembers(xmax, &members, false, HEAP_XMAX_IS_LOCKED_ONLY(infomask));
-	for (int i = 0; i < count; i++)
-		if (TransactionIdIsInProgress(members[i].xid))
-			holder = members[i].xid;
-	return holder;
-}
 
 /* Also adds deliveries that rolled back to *cursor. */
 Blockage
@@ -101,7 +82,6 @@ struct BlockedReport
 {
 	FunctionCallInfo fcinfo;
 	TimestampTz now;
-	QueueTable queues;
 	PartitionTable partitions;
 	SegmentTable segments;
 	EraHandle cursors;
@@ -132,7 +112,7 @@ report_cursor(BlockedReport *report, int64 partition_id, int64 group_id, Transac
 
 	/* a cursor without names is about to be cleaned up */
 	if (block.reason == nullptr || !partition_find_by_id(&report->partitions, partition_id, &partition) ||
-		!group_find_by_id(group_id, &group) || !queue_find_by_id(&report->queues, group.queue_id, &queue) ||
+		!group_find_by_id(group_id, &group) || !queue_find_by_id(group.queue_id, &queue) ||
 		!admit_row(report, &queue, group.name))
 		return;
 
@@ -153,21 +133,14 @@ scan_for_blocked(Table which, Snapshot snapshot, Visit visit)
 {
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen blocked", ALLOCSET_DEFAULT_SIZES);
 
-	table_each(which, snapshot, [&](TupleTableSlot *slot) {
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-
-		visit(slot);
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	});
+	table_each(which, snapshot, [&](TupleTableSlot *slot) { with_row_context(per_row, [&] { visit(slot); }); });
 	MemoryContextDelete(per_row);
 }
 
 /* A group's first claim of a partition leaves no cursor at all if it rolls back. */
 void
-report_failed(int64 partition_id, int64 group_id, int64 head, void *arg)
+report_failed(BlockedReport *report, int64 partition_id, int64 group_id, int64 head)
 {
-	BlockedReport *report = (BlockedReport *) arg;
 	Cursor cursor;
 	GroupRow group;
 
@@ -180,14 +153,13 @@ report_failed(int64 partition_id, int64 group_id, int64 head, void *arg)
 
 /* pg_locks does not show tail locks. Their waits concern no group in particular. */
 void
-report_append(int64 partition_id, TransactionId holder, void *arg)
+report_append(BlockedReport *report, int64 partition_id, TransactionId holder)
 {
-	BlockedReport *report = (BlockedReport *) arg;
 	PartitionRow partition;
 	QueueRow queue;
 
 	if (partition_find_by_id(&report->partitions, partition_id, &partition) &&
-		queue_find_by_log(&report->queues, partition.log_id, &queue) && admit_row(report, &queue))
+		queue_find_by_log(partition.log_id, &queue) && admit_row(report, &queue))
 		put_row(report->fcinfo,
 				{&queue.tenant, queue.name, partition.name, nullptr, nullptr, "append lock", nullptr, nullptr, nullptr,
 				 datum_cell(TransactionIdGetDatum(holder), !TransactionIdIsValid(holder))});
@@ -213,7 +185,7 @@ report_jobs(BlockedReport *report)
 
 	reported.create("queen job holders");
 	scan_for_blocked(Table::messages, report->snapshot, [&](TupleTableSlot *slot) {
-		TransactionId holder = holder_of(slot);
+		TransactionId holder = row_locker(slot);
 		JobHolder key;
 		QueueRow queue;
 
@@ -224,7 +196,7 @@ report_jobs(BlockedReport *report)
 		if (reported.find(key) != nullptr)
 			return;
 		(void) reported.enter(key);
-		if (queue_find_by_log(&report->queues, key.log_id, &queue))
+		if (queue_find_by_log(key.log_id, &queue))
 			put_row(report->fcinfo, {&queue.tenant, queue.name, nullptr, nullptr, nullptr, "open transaction", nullptr,
 									 nullptr, nullptr, datum_cell(TransactionIdGetDatum(holder), false)});
 	});
@@ -235,7 +207,6 @@ void
 blocked_report_open(BlockedReport *report)
 {
 	report->now = GetCurrentTimestamp();
-	queue_table_open(&report->queues, AccessShareLock);
 	partition_table_open(&report->partitions, AccessShareLock);
 	segment_table_open(&report->segments);
 	era_open_to_read(&report->cursors, &cursor_table);
@@ -246,13 +217,12 @@ blocked_report_open(BlockedReport *report)
 void
 blocked_report_close(BlockedReport *report)
 {
-	failed_delivery_each(own_install_id(), report_failed, report);
+	failed_delivery_each(own_install_id(), std::bind_front(report_failed, report));
 	era_close(&report->cursors);
 	UnregisterSnapshot(report->snapshot);
-	tail_lock_each_blocking(report_append, report);
+	tail_lock_each_blocking(std::bind_front(report_append, report));
 	segment_table_close(&report->segments);
 	partition_table_close(&report->partitions);
-	queue_table_close(&report->queues);
 }
 
 } // namespace
@@ -273,7 +243,7 @@ SQL_FUNCTION(queen_stat_blocked)
 		Cursor cursor;
 
 		cursor_read_slot(slot, keys, &cursor);
-		report_cursor(&report, keys[0], keys[1], holder_of(slot), &cursor);
+		report_cursor(&report, keys[0], keys[1], row_locker(slot), &cursor);
 	});
 	report_jobs(&report);
 	InitDirtySnapshot(dirty);
@@ -313,7 +283,7 @@ SQL_FUNCTION(queen_list_blocked)
 			era_seek(&report.cursors, {key.partition_id, key.group_id}, report.snapshot) != EraSeek::found)
 			continue;
 		cursor_read(&report.cursors, &cursor);
-		report_cursor(&report, key.partition_id, key.group_id, holder_of(report.cursors.scan.slot), &cursor);
+		report_cursor(&report, key.partition_id, key.group_id, row_locker(report.cursors.scan.slot), &cursor);
 	}
 	blocked_report_close(&report);
 	return (Datum) 0;

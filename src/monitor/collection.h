@@ -83,7 +83,7 @@ enum TrendEvent : int
 	trend_rates = trend_delivered,
 };
 
-/* What successive collections have seen of a queue or group: see trends.h. */
+/* What successive collections have seen of a queue or group: see collector_parts.h. */
 struct Trend
 {
 	float rates[trend_rates];		/* per second */

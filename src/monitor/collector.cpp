@@ -6,17 +6,10 @@
  */
 #include "monitor/collector.h"
 
-#include <algorithm>
-
 #include "handlers/handler_rows.h"
 #include "limits/admission.h"
-#include "monitor/demand.h"
-#include "monitor/limit_view.h"
-#include "monitor/log_states.h"
 #include "monitor/published.h"
-#include "monitor/side_counts.h"
-#include "monitor/trends.h"
-#include "monitor/work_states.h"
+#include "monitor/collector_parts.h"
 #include "server/clock.h"
 #include "server/processes/agenda.h"
 #include "server/settings.h"
@@ -47,10 +40,9 @@ rest_after(const CollectionStart &start)
 }
 
 void
-add_queue(const QueueRow *row, void *collection)
+add_queue(Collection *collection, const QueueRow *row)
 {
-	QueueState *queue =
-		((Collection *) collection)->queues.append({row->queue_id, row->log_id, row->tenant, row->kind});
+	QueueState *queue = collection->queues.append({row->queue_id, row->log_id, row->tenant, row->kind});
 	const ledger::Limits limits = limits_of(row);
 
 	queue->max_attempts = (int16) Min(row->options.max_delivery_attempts, PG_INT16_MAX);
@@ -149,7 +141,7 @@ run(bool in_session, const CollectionStart &start)
 	/* after it, so that nothing it sees was written in the future */
 	collection.now = GetCurrentTimestamp();
 	collected = monotonic_now();
-	queues_each(snapshot, add_queue, &collection);
+	queues_each(snapshot, std::bind_front(add_queue, &collection));
 	collection.queues.sort_by(&QueueState::queue_id);
 	work_states_collect(&collection, snapshot, in_session);
 	log_states_collect(&collection, snapshot);

@@ -119,11 +119,10 @@ group_of(ConsumerPass *pass, int64 group_id)
 /* ---- work queues: a receipt has some bits of its consumer's pid ---- */
 
 void
-add_held_shard(const ShardCounts *counts, void *pass)
+add_held_shard(ConsumerPass *pass, const ShardCounts *counts)
 {
 	if (counts->in_flight != 0 && counts->priority >= priority_low && counts->priority <= priority_high)
-		((ConsumerPass *) pass)->logs.enter(counts->log_id)->in_flight[counts->priority - priority_low] +=
-			counts->in_flight;
+		pass->logs.enter(counts->log_id)->in_flight[counts->priority - priority_low] += counts->in_flight;
 }
 
 void
@@ -149,7 +148,7 @@ count_jobs(ConsumerPass *pass)
 	IndexScan scan;
 
 	if (pass->only == nullptr)
-		shard_rows_each(pass->snapshot, add_held_shard, pass);
+		shard_rows_each(pass->snapshot, std::bind_front(add_held_shard, pass));
 	else if (pass->only->kind == QueueKind::work)
 		std::ranges::fill(pass->logs.enter(pass->only->log_id)->in_flight, 1);
 	message_table_open(&messages, AccessShareLock);
@@ -178,9 +177,8 @@ count_jobs(ConsumerPass *pass)
 /* ---- log queues: a lease has no bits to spare, so each session remembers its last ones ---- */
 
 void
-add_held_cursor(const Datum *values, const bool *nulls, void *arg)
+add_held_cursor(ConsumerPass *pass, const Datum *values, const bool *nulls)
 {
-	ConsumerPass *pass = (ConsumerPass *) arg;
 	core::LeaseToken token;
 	int64 keys[2];
 	Cursor cursor;
@@ -192,9 +190,9 @@ add_held_cursor(const Datum *values, const bool *nulls, void *arg)
 }
 
 void
-name_holder(uint64 key, int32 pid, void *pass)
+name_holder(ConsumerPass *pass, uint64 key, int32 pid)
 {
-	if (LogLease *lease = ((ConsumerPass *) pass)->leases.find(key))
+	if (LogLease *lease = pass->leases.find(key))
 		lease->pid = pid;
 }
 
@@ -206,15 +204,15 @@ count_leases(ConsumerPass *pass)
 
 	era_open_to_read(&cursors, &cursor_table);
 	if (pass->only == nullptr)
-		era_each(&cursors, pass->snapshot, add_held_cursor, pass);
+		era_each(&cursors, pass->snapshot, std::bind_front(add_held_cursor, pass));
 	else if (pass->only->kind == QueueKind::log)
 		pass->leases_unknown = !few_cursors_list(pass->only, pass->snapshot, &keys);
 	for (const CursorKey &key : keys)
 		if (era_seek(&cursors, {key.partition_id, key.group_id}, pass->snapshot) == EraSeek::found)
-			add_held_cursor(cursors.values, cursors.nulls, pass);
+			add_held_cursor(pass, cursors.values, cursors.nulls);
 	era_close(&cursors);
 	if (hash_get_num_entries(pass->leases.table) > 0)
-		consumers_each_lease(name_holder, pass);
+		consumers_each_lease(std::bind_front(name_holder, pass));
 	pass->leases.each([&](const LogLease *lease) {
 		const int64 queue_id = group_of(pass, lease->group_id)->queue_id;
 		Holder *holder = pass->holders.find({queue_id, lease->group_id, lease->pid});

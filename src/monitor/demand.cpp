@@ -1,13 +1,11 @@
 /*
- * demand.cpp: applying the limits to what is ready. See demand.h.
+ * demand.cpp: applying the limits to what is ready. See collector_parts.h.
  *
  * Tables are read only for a limited queue that has ready messages, and then a bounded number of index entries.
  *
  * Raises. Locks: AccessShareLock on tables; a ledger's, briefly. Runs in the keeper and in backends, also on a standby.
  */
-#include "monitor/demand.h"
-
-#include <algorithm>
+#include "monitor/collector_parts.h"
 
 #include "limits/holds.h"
 #include "log/pop/leases.h"

@@ -4,13 +4,11 @@
  * Raises. Locks: AccessShareLock on queen.queues and queen.log_groups; those of published.cpp,
  * queue/consumers.cpp and queue/event_counts.cpp. Runs in backends.
  */
-#include <algorithm>
 
 #include "log/catalog/groups.h"
 #include "monitor/published.h"
-#include "monitor/trends.h"
+#include "monitor/collector_parts.h"
 #include "queue/consumers.h"
-#include "server/calls/call_site.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
@@ -107,9 +105,9 @@ SQL_FUNCTION(queen_demand)
 
 	check_no_options(fcinfo);
 	if (RecoveryInProgress())
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("recovery is in progress"),
-						errdetail("A standby does not know the demand of queue \"%s\".", name_to_cstring(name)),
-						errhint("Connect to the primary.")));
+		raise_wrong_state(errmsg("recovery is in progress"),
+						  errdetail("A standby does not know the demand of queue \"%s\".", name_to_cstring(name)),
+						  errhint("Connect to the primary."));
 	if (!queue_find(setting_tenant(), name, &queue))
 		PG_RETURN_INT64(0);
 	if (group_name.data != nullptr)

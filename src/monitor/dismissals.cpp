@@ -7,27 +7,15 @@
 
 #include "core/bytes.h"
 #include "core/key_hash.h"
+#include "queue/dismissal_rows.h"
 #include "queue/queues.h"
 #include "server/calls/json.h"
-#include "server/tables/table_access.h"
 
 namespace queen
 {
 
 namespace
 {
-
-/* Columns of queen.dismissals, from 0. */
-enum DismissalColumn : int
-{
-	dismissal_col_queue_id,
-	dismissal_col_problem,
-	dismissal_col_seen_at,
-	dismissal_col_weight,
-	dismissal_col_code,
-	dismissal_col_role_name,
-	dismissal_cols,
-};
 
 /* Nothing tells whether a problem without a beginning is still the same one. */
 constexpr int64 hidden_without_beginning = USECS_PER_DAY;
@@ -56,12 +44,6 @@ int64
 weight_of(const Problem &problem)
 {
 	return problem.extent + (int) Severity::notice - (int) problem.severity;
-}
-
-void
-open_dismissals(IndexScan *scan, LOCKMODE mode)
-{
-	index_scan_open(scan, Table::dismissals, {dismissal_col_queue_id + 1, dismissal_col_problem + 1}, mode);
 }
 
 const char *
@@ -94,11 +76,10 @@ read_causes(const char *text, Dismissal *dismissal)
 
 /* The causes follow the code. */
 Dismissal
-read_dismissal(TupleTableSlot *slot)
+read_dismissal(const DismissalRow &row)
 {
-	const char *code = slot_cstring(slot, dismissal_col_code);
-	Dismissal found = {slot_int8(slot, dismissal_col_problem), slot_int8(slot, dismissal_col_seen_at),
-					   slot_int8(slot, dismissal_col_weight)};
+	const char *code = row.code;
+	Dismissal found = {row.key, row.at, row.weight};
 
 	(void) read_causes(code + strcspn(code, "/"), &found);
 	/* 1.4 stored no causes, and did not count these */
@@ -159,10 +140,9 @@ dismissals_from_text(const char *text)
 		int length = 0;
 
 		if (sscanf(text, "%16llx-%16llx-%16llx-%16llx%n", &problem, &node, &seen_at, &weight, &length) != 4)
-			ereport(ERROR, errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("invalid value for option as_seen: %s",
-						   json_string(pnstrdup(text, (Size) pg_mbcliplen(text, (int) strlen(text), 100)))),
-					errhint("Pass values of the column as_seen of queen.stat_problems(), separated by spaces."));
+			raise_invalid(errmsg("invalid value for option as_seen: %s",
+								 json_string(pnstrdup(text, (Size) pg_mbcliplen(text, (int) strlen(text), 100)))),
+						  errhint("Pass values of the column as_seen of queen.stat_problems(), separated by spaces."));
 
 		Dismissal seen = {(int64) problem, (TimestampTz) seen_at, (int64) weight};
 
@@ -192,22 +172,19 @@ Dismissals
 dismissals_read()
 {
 	Dismissals found = {};
-	IndexScan scan;
 
 	if (!try_to_read({Table::dismissals}))
 		return found;
-	open_dismissals(&scan, AccessShareLock);
-	for (index_scan_start(&scan, {}); index_scan_next(&scan);)
+	for (const DismissalRow &stored : dismissal_rows_read({}))
 	{
 		if (found.entries.table == nullptr)
 			found.entries.create("queen dismissals");
 
-		const Dismissal row = read_dismissal(scan.slot);
+		const Dismissal row = read_dismissal(stored);
 
 		if (Dismissal *entry = found.entries.enter(row.problem); row.seen_at > entry->seen_at)
 			*entry = row;
 	}
-	index_scan_close(&scan);
 	return found;
 }
 
@@ -215,63 +192,35 @@ void
 dismissal_store(int64 queue_id, const Problem &problem)
 {
 	Dismissal dismissal = dismissal_of(problem);
-	ItemPointerData tid;
-	IndexScan scan;
-	const auto add_earlier = [&](TupleTableSlot *slot) {
-		Dismissal both = read_dismissal(slot);
+	const DismissalRow old = dismissal_row_lock(queue_id, dismissal.problem);
 
-		tid = slot->tts_tid;
+	if (old.code != nullptr)
+	{
+		Dismissal both = read_dismissal(old);
+
 		both.causes.add(dismissal.causes);
 		/* a job shows only its last error, and two may take turns */
 		if (problem.since != 0 && both.seen_at >= problem.since && both.causes.overflow == 0)
 			dismissal.causes = both.causes;
-	};
-
-	open_dismissals(&scan, RowExclusiveLock);
-
-	const bool exists =
-		find_and_lock_row(scan.table, scan.index, {queue_id, dismissal.problem}, LockTupleExclusive, add_earlier);
-	const Datum values[dismissal_cols] = {
-		Int64GetDatum(queue_id),
-		Int64GetDatum(dismissal.problem),
-		TimestampTzGetDatum(dismissal.seen_at),
-		Int64GetDatum(dismissal.weight),
-		CStringGetTextDatum(psprintf("%s%s", problem.code, causes_as_text(dismissal))),
-		CStringGetTextDatum(GetUserNameFromId(GetUserId(), false))};
-	const bool nulls[dismissal_cols] = {};
-
-	if (exists)
-		update_row(scan.table, tid, dismissal_cols, values, nulls);
-	else
-		(void) insert_row_unless_exists(scan.table, dismissal_cols, values, nulls);
-	index_scan_close(&scan);
+	}
+	(void) dismissal_row_store({queue_id, dismissal.problem, dismissal.seen_at, dismissal.weight,
+								psprintf("%s%s", problem.code, causes_as_text(dismissal)),
+								GetUserNameFromId(GetUserId(), false), old.tid});
 }
 
 void
 dismissal_delete(int64 queue_id, const Problem &problem)
 {
-	ItemPointerData tid;
-	IndexScan scan;
-
-	open_dismissals(&scan, RowExclusiveLock);
-	if (find_and_lock_row(scan.table, scan.index, {queue_id, hash_of_problem(problem)}, LockTupleExclusive,
-						  [&](TupleTableSlot *slot) { tid = slot->tts_tid; }))
-		delete_row(scan.table, &tid);
-	index_scan_close(&scan);
+	if (const DismissalRow row = dismissal_row_lock(queue_id, hash_of_problem(problem)); row.code != nullptr)
+		dismissal_row_delete(queue_id, row.key);
 }
 
 void
 dismissals_forget_dropped()
 {
-	IndexScan scan;
-	QueueRow queue;
-
-	open_dismissals(&scan, RowExclusiveLock);
-	for (index_scan_start(&scan, {}); index_scan_next(&scan);)
-		if (!queue_find_by_id(slot_int8(scan.slot, dismissal_col_queue_id), &queue))
-			(void) delete_row_unless_locked(scan.table, &scan.slot->tts_tid, scan.snapshot);
-	index_scan_close(&scan);
-	CommandCounterIncrement();
+	for (const DismissalRow &row : dismissal_rows_read({}))
+		if (QueueRow queue; !queue_find_by_id(row.queue_id, &queue))
+			dismissal_row_delete(row.queue_id, row.key);
 }
 
 } // namespace queen

@@ -6,8 +6,6 @@
  */
 #include "monitor/history_range.h"
 
-#include <algorithm>
-
 #include "server/processes/agenda.h"
 #include "workqueue/stats/type_table.h"
 
@@ -134,17 +132,9 @@ add_series(Reading *reading, int64 queue_id, int64 series, Add add)
 	}
 }
 
-struct OpenTypes
-{
-	const HistoryRange *range;
-	HistoryRow sum;
-};
-
 void
-add_open_type(TypeStats *stats, void *arg)
+add_open_type(const HistoryRange &range, HistoryRow *sum, const TypeStats *stats)
 {
-	auto *types = (OpenTypes *) arg;
-	const HistoryRange &range = *types->range;
 	const TypeName &name = stats->name;
 
 	if (stats->figures.unrecorded == core::JobTotals{} ||
@@ -152,18 +142,18 @@ add_open_type(TypeStats *stats, void *arg)
 		return;
 	if (range.queues.find(name.key.queue_id) != nullptr || range.scope.queue_id == history_sum_of_all ||
 		range.scope.queue_id == history_sum_id(&name.tenant))
-		types->sum.add(stats->figures.unrecorded);
+		sum->add(stats->figures.unrecorded);
 }
 
 void
 add_open_types(Reading *reading)
 {
-	OpenTypes types = {reading->range, {{0, reading->range->series}}};
+	HistoryRow sum = {{0, reading->range->series}};
 
-	type_table_change(own_install_id(), add_open_type, &types);
+	type_table_change(own_install_id(), [&](TypeStats *stats) { add_open_type(*reading->range, &sum, stats); });
 	for (HistoryStep &step : reading->steps)
 		if (step.sum.key.start_at == start_of_step(reading->watch.minute, step.sum.minutes))
-			step.sum.add(types.sum);
+			step.sum.add(sum);
 }
 
 void

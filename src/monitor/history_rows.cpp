@@ -5,8 +5,6 @@
  */
 #include "monitor/history_rows.h"
 
-#include <algorithm>
-
 #include "core/bytes.h"
 #include "server/memory/containers.h"
 #include "server/settings.h"

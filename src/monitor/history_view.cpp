@@ -12,7 +12,6 @@
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
-#include "server/tables/rewrites.h"
 #include "workqueue/stats/type_table.h"
 
 namespace queen
@@ -49,10 +48,8 @@ struct HistoryCall
 };
 
 void
-add_if_visible(const QueueRow *queue, void *arg)
+add_if_visible(HistoryCall *call, const QueueRow *queue)
 {
-	auto *call = (HistoryCall *) arg;
-
 	if ((call->tenant == nullptr || memcmp(&queue->tenant, call->tenant, UUID_LEN) == 0) &&
 		may_use_queue(call->fcinfo, Right::admin, name_from_cstring(queue->name)))
 		(void) call->range.queues.enter(queue->queue_id);
@@ -67,10 +64,7 @@ choose_all_queues(HistoryCall *call)
 		return (void) call->range.queues.enter(call->range.scope.queue_id);
 	}
 
-	Snapshot snapshot = register_snapshot_for({Table::queues});
-
-	queues_each(snapshot, add_if_visible, call);
-	UnregisterSnapshot(snapshot);
+	queues_each(nullptr, std::bind_front(add_if_visible, call));
 }
 
 void
@@ -86,10 +80,10 @@ choose_series(HistoryCall *call, bool has_type)
 	if (!has_argument(fcinfo, history_arg_queue))
 	{
 		if (has_group)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("consumer_group requires a queue"),
-							errhint("Name the queue, or leave out consumer_group to add up all queues.")));
+			raise_invalid(errmsg("consumer_group requires a queue"),
+						  errhint("Name the queue, or leave out consumer_group to add up all queues."));
 		if (has_type)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("type requires a queue")));
+			raise_invalid(errmsg("type requires a queue"));
 		return choose_all_queues(call);
 	}
 
@@ -121,9 +115,7 @@ choose_series(HistoryCall *call, bool has_type)
 int64
 length_argument(FunctionCallInfo fcinfo, int argno, const char *what, int64 max_days)
 {
-	if (PG_ARGISNULL(argno))
-		raise_null_argument(what);
-	return interval_in_range(PG_GETARG_INTERVAL_P(argno), what, USECS_PER_MINUTE, max_days * USECS_PER_DAY);
+	return interval_argument(fcinfo, argno, what, USECS_PER_MINUTE, max_days * USECS_PER_DAY);
 }
 
 int64
@@ -132,8 +124,7 @@ minutes_argument(FunctionCallInfo fcinfo, int argno, const char *what)
 	const int64 length = length_argument(fcinfo, argno, what, 1);
 
 	if (length % USECS_PER_MINUTE != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%s \"%s\" is not a whole number of minutes", what, interval_text(length))));
+		raise_invalid(errmsg("%s \"%s\" is not a whole number of minutes", what, interval_text(length)));
 	return length / USECS_PER_MINUTE;
 }
 
@@ -147,9 +138,8 @@ until_argument(FunctionCallInfo fcinfo, TimestampTz earliest, TimestampTz latest
 	const TimestampTz until = PG_GETARG_TIMESTAMPTZ(history_arg_until);
 
 	if (until < earliest || until > latest)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("until \"%s\" is out of range", timestamptz_to_str(until)),
-						errhint("Leave it out to end with the present.")));
+		raise_invalid(errmsg("until \"%s\" is out of range", timestamptz_to_str(until)),
+					  errhint("Leave it out to end with the present."));
 	return until - 1;
 }
 

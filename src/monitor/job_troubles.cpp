@@ -1,9 +1,9 @@
 /*
- * job_troubles.cpp: see job_troubles.h.
+ * job_troubles.cpp: see collector_parts.h.
  *
  * Raises. Locks: those of workqueue/stats/type_table.cpp. Runs in the keeper and in backends, also on a standby.
  */
-#include "monitor/job_troubles.h"
+#include "monitor/collector_parts.h"
 
 #include "monitor/problem.h"
 #include "server/calls/uuids.h"
@@ -67,9 +67,8 @@ overdue_after(int64 queue_id, const MessageRow *row)
 		row->nulls[message_col_headers] ? 0 : cron_period_of(DatumGetJsonbP(row->values[message_col_headers]));
 	core::Pace pace = {};
 
-	type_table_change(
-		type_key(own_install_id(), queue_id, type),
-		[](TypeStats *stats, void *arg) { *(core::Pace *) arg = stats->figures.pace; }, &pace);
+	type_table_change(type_key(own_install_id(), queue_id, type),
+					  [&](TypeStats *stats) { pace = stats->figures.pace; });
 
 	const int64 limit = type.data != nullptr ? pace.overdue_after() : Max(pace.overdue_after(), core::unknown_overdue);
 

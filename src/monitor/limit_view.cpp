@@ -4,13 +4,14 @@
  * Raises. Locks: AccessShareLock on tables; the ledger's, briefly. Runs in backends and the keeper; a standby's ledger is
  * empty.
  */
-#include "monitor/limit_view.h"
+#include "monitor/collector_parts.h"
 
 #include "limits/holds.h"
 #include "limits/overrides.h"
 #include "log/catalog/groups.h"
 #include "log/pop/leases.h"
 #include "server/calls/result_rows.h"
+#include "server/memory/row_context.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/sizes.h"
@@ -39,7 +40,6 @@ struct LimitReport
 	int64 rows_left = PG_INT64_MAX;
 	int64 max_keys = PG_INT64_MAX; /* of each scope */
 	Refusal found;
-	QueueTable queues;
 	MessageTable messages;
 	LocalHash<Waiting> retries; /* of the current queue; read when first needed */
 	MemoryContext context;
@@ -164,59 +164,41 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 	});
 	do
 	{
-		MemoryContext caller = MemoryContextSwitchTo(report->per_key);
-		ledger::Standing standing = {};
-		const ledger::Limit limit =
-			ledger::with_override(admission.limits.of(key), admission_override(&admission, key));
-		const bool known = admission_standing(&admission, key, limit, &standing);
-		Waiting waiting = {key};
+		with_row_context(report->per_key, [&] {
+			ledger::Standing standing = {};
+			const ledger::Limit limit =
+				ledger::with_override(admission.limits.of(key), admission_override(&admission, key));
+			const bool known = admission_standing(&admission, key, limit, &standing);
+			Waiting waiting = {key};
 
-		CHECK_FOR_INTERRUPTS();
-		if (limit.held)
-			standing.verdict.why = Refusal::key_held;
-		if (key != ledger::no_key && standing.verdict.why != Refusal::none)
-			waiting = find_waiting(report, queue, key);
-		if (report->fcinfo == nullptr)
-		{
-			if (key == ledger::no_key || waiting.name.data != nullptr)
-				report->found = standing.verdict.why;
-		}
-		else if (key == ledger::no_key || waiting.name.data != nullptr)
-		{
-			report->rows_left--;
-			put_row(report->fcinfo, {&queue->tenant, queue->name, group != nullptr ? group->name : nullptr,
-									 waiting.name.data != nullptr ? Cell(waiting.name) : Cell(nullptr),
-									 limit_name(standing.verdict.why), null_if(!has_permits, standing.in_flight),
-									 null_if(!known || limit.rate == 0, standing.delivered),
-									 null_if(waiting.since == DT_NOEND, waiting.since)});
-		}
-		if (used != ledger::no_key && used <= key)
-			used = next_key(report, queue, &admission, key, &looked_up);
-		if (held != ledger::no_key && held <= key)
-			held = admission.limits.overrides.any ? next_held_key(queue->queue_id, key) : ledger::no_key;
-		key = used == ledger::no_key || held == ledger::no_key ? Max(used, held) : Min(used, held);
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(report->per_key);
+			CHECK_FOR_INTERRUPTS();
+			if (limit.held)
+				standing.verdict.why = Refusal::key_held;
+			if (key != ledger::no_key && standing.verdict.why != Refusal::none)
+				waiting = find_waiting(report, queue, key);
+			if (report->fcinfo == nullptr)
+			{
+				if (key == ledger::no_key || waiting.name.data != nullptr)
+					report->found = standing.verdict.why;
+			}
+			else if (key == ledger::no_key || waiting.name.data != nullptr)
+			{
+				report->rows_left--;
+				put_row(report->fcinfo, {&queue->tenant, queue->name, group != nullptr ? group->name : nullptr,
+										 waiting.name.data != nullptr ? Cell(waiting.name) : Cell(nullptr),
+										 limit_name(standing.verdict.why), null_if(!has_permits, standing.in_flight),
+										 null_if(!known || limit.rate == 0, standing.delivered),
+										 null_if(waiting.since == DT_NOEND, waiting.since)});
+			}
+			if (used != ledger::no_key && used <= key)
+				used = next_key(report, queue, &admission, key, &looked_up);
+			if (held != ledger::no_key && held <= key)
+				held = admission.limits.overrides.any ? next_held_key(queue->queue_id, key) : ledger::no_key;
+			key = used == ledger::no_key || held == ledger::no_key ? Max(used, held) : Min(used, held);
+		});
 	} while (key != ledger::no_key && report->found == Refusal::none && report->rows_left > 0 &&
 			 examined++ < report->max_keys);
 	report->retries.destroy();
-}
-
-void
-report_queue(const QueueRow *queue, void *report)
-{
-	if (queue->kind == QueueKind::work)
-		report_scope((LimitReport *) report, queue, nullptr);
-}
-
-void
-report_group(const GroupRow *group, void *arg)
-{
-	LimitReport *report = (LimitReport *) arg;
-	QueueRow queue;
-
-	if (queue_find_by_id(&report->queues, group->queue_id, &queue))
-		report_scope(report, &queue, group);
 }
 
 void
@@ -224,7 +206,6 @@ report_open(LimitReport *report)
 {
 	report->context = CurrentMemoryContext;
 	report->per_key = AllocSetContextCreate(CurrentMemoryContext, "queen limits of a key", ALLOCSET_DEFAULT_SIZES);
-	queue_table_open(&report->queues, AccessShareLock);
 	message_table_open(&report->messages, AccessShareLock);
 }
 
@@ -232,7 +213,6 @@ void
 report_close(LimitReport *report)
 {
 	message_table_close(&report->messages);
-	queue_table_close(&report->queues);
 	MemoryContextDelete(report->per_key);
 }
 
@@ -247,8 +227,7 @@ limit_states_collect(Collection *collection)
 		GroupRow group;
 
 		if (!state.limited || gauges.oldest_ready > collection->now - late_after ||
-			!queue_find_by_id(&report.queues, state.queue_id, &queue) ||
-			(group_id != 0 && !group_find_by_id(group_id, &group)))
+			!queue_find_by_id(state.queue_id, &queue) || (group_id != 0 && !group_find_by_id(group_id, &group)))
 			return;
 		report.found = Refusal::none;
 		report_scope(&report, &queue, group_id != 0 ? &group : nullptr);
@@ -278,8 +257,14 @@ SQL_FUNCTION(queen_stat_limits)
 	InitMaterializedSRF(fcinfo, 0);
 	report_open(&report);
 	snapshot = register_snapshot_for({Table::queues, Table::log_groups});
-	queues_each(snapshot, report_queue, &report);
-	groups_each(snapshot, report_group, &report);
+	queues_each(snapshot, [&](const QueueRow *queue) {
+		if (queue->kind == QueueKind::work)
+			report_scope(&report, queue, nullptr);
+	});
+	groups_each(snapshot, [&](const GroupRow *group) {
+		if (QueueRow queue; queue_find_by_id(group->queue_id, &queue))
+			report_scope(&report, &queue, group);
+	});
 	UnregisterSnapshot(snapshot);
 	report_close(&report);
 	return keep_visible_statistics(fcinfo);
@@ -296,7 +281,8 @@ SQL_FUNCTION(queen_list_limit_stats)
 	queue_get(setting_tenant(), name, &queue);
 	InitMaterializedSRF(fcinfo, 0);
 	report_open(&report);
-	report_queue(&queue, &report);
+	if (queue.kind == QueueKind::work)
+		report_scope(&report, &queue, nullptr);
 
 	const GroupRow *groups = group_list(queue.queue_id, nullptr, &count);
 

@@ -1,14 +1,12 @@
 /*
- * log_states.cpp: the state of log queues and their groups. See log_states.h.
+ * log_states.cpp: the state of log queues and their groups. See collector_parts.h.
  *
  * It costs a pass over all partitions in memory, and a read of the cursors of those that a group has yet to complete:
  * by seeks if they are few, and else by a pass over all cursors.
  *
  * Raises. Locks: AccessShareLock on tables. Runs in the keeper and in backends, also on a standby.
  */
-#include "monitor/log_states.h"
-
-#include <utility>
+#include "monitor/collector_parts.h"
 
 #include "log/catalog/groups.h"
 #include "log/catalog/push_feed.h"
@@ -276,9 +274,8 @@ begin_partition(WatchedPartition *ends)
 }
 
 void
-add_cursor(const Datum *values, const bool *nulls, void *arg)
+add_cursor(LogStatePass *pass, const Datum *values, const bool *nulls)
 {
-	LogStatePass *pass = (LogStatePass *) arg;
 	int64 keys[2];
 	Cursor cursor;
 	WatchedPartition *ends;
@@ -403,7 +400,7 @@ run_pass(LogStatePass *pass, Collection *collection)
 	if (pass->is_full)
 	{
 		cache.full_pass_due = monotonic_now() + full_pass_interval;
-		era_each(&pass->cursors, pass->snapshot, add_cursor, pass);
+		era_each(&pass->cursors, pass->snapshot, std::bind_front(add_cursor, pass));
 	}
 	else
 		for (const Result &saved : cache.groups)
@@ -431,11 +428,10 @@ add_to_hash(uint64 hash, std::initializer_list<int64> ids)
 uint64
 list_groups(LogStatePass *pass, Collection *collection)
 {
-	const auto append = [](const GroupRow *row, void *array) { ((LocalArray<GroupRow> *) array)->append(*row); };
 	LocalArray<GroupRow> rows = {};
 	uint64 hash = 0;
 
-	groups_each(pass->snapshot, append, &rows);
+	groups_each(pass->snapshot, [&](const GroupRow *row) { rows.append(*row); });
 	rows.sort_by(&GroupRow::group_id);
 	rows.sort_by(&GroupRow::queue_id);
 	collection->groups.reserve(rows.count); /* so that they do not move */

@@ -5,7 +5,6 @@
 #define QUEEN_MONITOR_PROBLEM_H
 
 #include "core/types.h"
-#include "queue/queues.h"
 #include "server/memory/containers.h"
 #include "server/tables/relations.h"
 #include "workqueue/stats/cause_set.h"

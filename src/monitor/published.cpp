@@ -8,7 +8,6 @@
 
 #include "server/calls/clipping.h"
 #include "server/clock.h"
-#include "server/memory/shared_memory.h"
 #include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "server/sizes.h"
@@ -285,14 +284,8 @@ time_slept(const CollectorRecord &record)
 
 } // namespace
 
-void
-published_init()
-{
-	static constinit SharedPart part = {"queen state",	  0, lay_out_published, attach, published_forget,
-										measure_published};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart published_shared_part = {"queen state",	  0, lay_out_published, attach, published_forget,
+													measure_published};
 
 void
 publish_collection(const CollectorAttempt &attempt, const Collection *collection, int64 collected)

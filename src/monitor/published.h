@@ -10,6 +10,7 @@
 
 #include "hotlist/pool.h"
 #include "monitor/collection.h"
+#include "server/memory/shared_memory.h"
 #include "server/processes/growing_array.h"
 
 namespace queen
@@ -48,8 +49,7 @@ struct CollectorAttempt
 	int64 rest;
 };
 
-/* Called once by _PG_init. */
-void published_init();
+extern const SharedPart published_shared_part;
 
 /*
  * Replace this database's collection, unless that is newer than `collected`. Queues that do not fit are left out, the

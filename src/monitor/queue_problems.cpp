@@ -8,8 +8,6 @@
  */
 #include "monitor/queue_problems.h"
 
-#include <algorithm>
-
 #include "log/catalog/groups.h"
 #include "monitor/symptoms.h"
 #include "server/settings.h"

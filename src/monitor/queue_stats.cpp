@@ -6,11 +6,11 @@
  *
  * Raises. Locks: AccessShareLock on queen.queues; those of published.cpp. Runs in backends, also on a standby.
  */
-#include <algorithm>
 
 #include "message/paging.h"
 #include "monitor/attendance.h"
 #include "server/calls/result_rows.h"
+#include "server/memory/row_context.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/rewrites.h"
@@ -197,20 +197,17 @@ list_by_name(QueueListing *listing, Name only)
 	else
 		index_scan_start(&scan, {listing->tenant, {key_above, name_from_cstring(has_after ? after : "")}});
 	while (listing->rows_left > 0 && index_scan_next(&scan))
-	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const char *name = TextDatumGetCString(slot_datum(scan.slot, queue_col_name));
-		QueueRow row;
+		with_row_context(per_row, [&] {
+			const char *name = TextDatumGetCString(slot_datum(scan.slot, queue_col_name));
+			QueueRow row;
 
-		if (is_sought(listing, name) && is_visible(listing, listing->tenant, name) &&
-			!(only.data != nullptr && has_after && strcmp(name, after) <= 0))
-		{
-			queue_row_from_slot(scan.slot, &row);
-			put_queue(listing, &row, position_text(listing->order, {}, name));
-		}
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	}
+			if (is_sought(listing, name) && is_visible(listing, listing->tenant, name) &&
+				!(only.data != nullptr && has_after && strcmp(name, after) <= 0))
+			{
+				queue_row_from_slot(scan.slot, &row);
+				put_queue(listing, &row, position_text(listing->order, {}, name));
+			}
+		});
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
 }
@@ -234,7 +231,6 @@ list_by_rank(QueueListing *listing)
 	const bool has_after = position_argument(listing->fcinfo, arg_after, listing->order, after);
 	PublishedRows rows = published_open(own_install_id());
 	LocalArray<Rank> ranks = {};
-	QueueTable queues;
 
 	ranks.reserve(rows.queue_count);
 	rows.each_queue([&](const QueueState &queue) {
@@ -246,7 +242,6 @@ list_by_rank(QueueListing *listing)
 	});
 	published_close(&rows);
 	std::make_heap(ranks.begin(), ranks.end());
-	queue_table_open(&queues, AccessShareLock);
 	for (; ranks.count > 0 && listing->rows_left > 0; ranks.count--)
 	{
 		const Rank rank = ranks.items[0];
@@ -254,26 +249,23 @@ list_by_rank(QueueListing *listing)
 
 		CHECK_FOR_INTERRUPTS();
 		std::pop_heap(ranks.begin(), ranks.end());
-		if (queue_find_by_id(&queues, -rank.negated_id, &row))
+		if (queue_find_by_id(-rank.negated_id, &row))
 			put_queue(listing, &row, position_text(listing->order, {rank.value, rank.negated_id}));
 	}
-	queue_table_close(&queues);
 }
 
 char
 order_argument(FunctionCallInfo fcinfo)
 {
-	if (PG_ARGISNULL(arg_order_by))
-		raise_null_argument("order_by");
+	require_argument(fcinfo, arg_order_by, "order_by");
 
 	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(arg_order_by));
 
 	for (const char *order : orders)
 		if (strcmp(given, order) == 0)
 			return order[0];
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid order_by \"%s\"", excerpt(given)),
-					errhint("Valid values are name, backlog, age, rate, and dead.")));
-	pg_unreachable();
+	raise_invalid(errmsg("invalid order_by \"%s\"", excerpt(given)),
+				  errhint("Valid values are name, backlog, age, rate, and dead."));
 }
 
 /* A session may attend several queues. */
@@ -308,8 +300,7 @@ SQL_FUNCTION(queen_list_queue_stats)
 	if (has_argument(fcinfo, arg_search))
 		listing.search = text_to_cstring(PG_GETARG_TEXT_PP(arg_search));
 	listing.order = order_argument(fcinfo);
-	if (PG_ARGISNULL(arg_unattended))
-		raise_null_argument("unattended");
+	require_argument(fcinfo, arg_unattended, "unattended");
 	listing.only_unattended = PG_GETARG_BOOL(arg_unattended);
 	listing.rows_left = max_rows_argument(fcinfo, arg_max_rows);
 	InitMaterializedSRF(fcinfo, 0);

@@ -6,9 +6,6 @@
  */
 #include "monitor/recorder.h"
 
-#include <algorithm>
-#include <utility>
-
 #include "monitor/dismissals.h"
 #include "monitor/published.h"
 #include "server/processes/agenda.h"
@@ -93,9 +90,8 @@ struct TypeMinute
 };
 
 void
-take_type_minute(TypeStats *stats, void *arg)
+take_type_minute(LocalArray<TypeMinute> *taken, TypeStats *stats)
 {
-	auto *taken = (LocalArray<TypeMinute> *) arg;
 	core::JobFigures &figures = stats->figures;
 
 	if (taken->count == taken->capacity || (figures.unrecorded == core::JobTotals{} && figures.pace.runs > 0))
@@ -124,10 +120,7 @@ learn_pace(IndexScan *scan, const TypeKey &key)
 	core::JobTotals past = {
 		.runs = sum.amounts[history_runs], .run_steps = sum.amounts[history_run_steps], .longest_run = longest_run};
 
-	type_table_change(
-		key,
-		[](TypeStats *stats, void *arg) { stats->figures.pace.learn(*(core::JobTotals *) arg, GetCurrentTimestamp()); },
-		&past);
+	type_table_change(key, [&](TypeStats *stats) { stats->figures.pace.learn(past, GetCurrentTimestamp()); });
 }
 
 void
@@ -215,7 +208,7 @@ record_minute(Sample *sample, TimestampTz since, bool is_first)
 	if (sample->has_counts)
 	{
 		types.reserve(setting_state_job_types);
-		type_table_change(own_install_id(), take_type_minute, &types);
+		type_table_change(own_install_id(), std::bind_front(take_type_minute, &types));
 	}
 	for (const TypeMinute &type : types)
 		add_type(sample, type);
@@ -276,8 +269,7 @@ history_record(Sample sample, TimestampTz since, bool is_first)
 	if (since != 0 && !has_failed)
 		return true;
 	/* The queues' counts are lost, so those of their types go too. */
-	type_table_change(
-		own_install_id(), [](TypeStats *stats, void *) { stats->figures.unrecorded = {}; }, nullptr);
+	type_table_change(own_install_id(), [](TypeStats *stats) { stats->figures.unrecorded = {}; });
 	return false;
 }
 

@@ -6,8 +6,6 @@
  */
 #include "monitor/sampler.h"
 
-#include <algorithm>
-
 #include "log/catalog/groups.h"
 #include "monitor/published.h"
 #include "monitor/recorder.h"
@@ -155,9 +153,8 @@ add_queue_counts(Gathering *gathering, const core::EventCounts &counts, int64 su
 
 /* Runs under a lock, so it leaves the counts that need a table for later. */
 void
-gather_object(const core::EventCounts &counts, void *arg)
+gather_object(Gathering *gathering, const core::EventCounts &counts)
 {
-	Gathering *gathering = (Gathering *) arg;
 	const bool is_group = counts.object.scope == EventScope::group;
 	const LocalArray<Member> &members = gathering->members;
 
@@ -187,11 +184,11 @@ gather_counts(Gathering *gathering)
 		core::EventCounts counts;
 
 		if (event_counts_find({MyDatabaseId, own_install_id(), kind, scope.queue_id, id}, &counts))
-			gather_object(counts, gathering);
+			gather_object(gathering, counts);
 	};
 
 	if (scope.queue_id <= 0)
-		event_counts_each(own_install_id(), gather_object, gathering);
+		event_counts_each(own_install_id(), std::bind_front(gather_object, gathering));
 	else
 	{
 		gather_one(EventScope::log, 0);
@@ -274,13 +271,12 @@ record_sample(const Sample &sample, const Watch &last, Watch next, bool is_late)
 void
 foresee_sample(TimestampTz minute)
 {
-	const auto note = [](const core::EventCounts &counts, void *any) {
-		*(bool *) any |= counts.object.scope != EventScope::group && has_unsampled(counts);
-	};
 	bool has_events = agenda_here()->changed;
 
 	if (!has_events)
-		event_counts_each(own_install_id(), note, &has_events);
+		event_counts_each(own_install_id(), [&](const core::EventCounts &counts) {
+			has_events |= counts.object.scope != EventScope::group && has_unsampled(counts);
+		});
 	agenda_here()->quiet_minute = has_events ? 0 : minute;
 	if (has_events)
 		agenda_foresee(Chore::statistics, minute + USECS_PER_MINUTE);

@@ -6,7 +6,6 @@
 
 #include "core/event_counts.h"
 #include "monitor/history_rows.h"
-#include "server/calls/errors.h"
 #include "server/memory/containers.h"
 
 namespace queen

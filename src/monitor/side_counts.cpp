@@ -1,9 +1,9 @@
 /*
- * side_counts.cpp: how many dead letters and timers each queue has. See side_counts.h.
+ * side_counts.cpp: how many dead letters and timers each queue has. See collector_parts.h.
  *
  * Raises. Locks: AccessShareLock on tables. Runs in the keeper and in backends, also on a standby.
  */
-#include "monitor/side_counts.h"
+#include "monitor/collector_parts.h"
 
 #include "message/dead_letters.h"
 #include "monitor/problem.h"
@@ -126,35 +126,26 @@ count_row(Counter *counter, TupleTableSlot *slot)
 void
 count_blocks(Counter *counter, Relation table, Snapshot snapshot, BlockNumber stop, int64 limit)
 {
-	TupleTableSlot *slot = table_slot_create(table, nullptr);
 	BlockNumber previous = counter->next;
-	ItemPointerData first;
-	ItemPointerData last;
-	TableScanDesc scan;
+	int64 rows = 0;
 
-	ItemPointerSet(&first, counter->next, FirstOffsetNumber);
-	ItemPointerSet(&last, stop - 1, MaxOffsetNumber);
 	/* so that a damaged page is passed over */
 	counter->next++;
-	scan = table_beginscan_tidrange(table, snapshot, &first, &last, SO_NONE);
-	for (int64 rows = 0; table_scan_getnextslot_tidrange(scan, ForwardScanDirection, slot); rows++)
-	{
+	blocks_each(table, snapshot, previous, stop - 1, [&](TupleTableSlot *slot) {
 		const BlockNumber block = ItemPointerGetBlockNumber(&slot->tts_tid);
 
-		CHECK_FOR_INTERRUPTS();
 		/* stop between two blocks, so that nothing is counted twice */
-		if (rows >= limit && block != previous)
+		if (rows++ >= limit && block != previous)
 		{
 			stop = block;
-			break;
+			return false;
 		}
 		previous = block;
 		counter->next = block + 1;
 		count_row(counter, slot);
-	}
+		return true;
+	});
 	counter->next = stop;
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
 }
 
 void

@@ -105,8 +105,7 @@ SQL_FUNCTION(queen_stat_storage)
 	Datum row;
 	Oid id;
 
-	if (PG_ARGISNULL(0))
-		raise_null_argument("relation");
+	require_argument(fcinfo, 0, "relation");
 	id = PG_GETARG_OID(0);
 	/* do not reveal the column widths of other tables */
 	if (getExtensionOfObject(RelationRelationId, id) == get_extension_oid("queen", false))

@@ -1,10 +1,10 @@
 /*
- * trends.cpp: comparing a collection with the published one. See trends.h.
+ * trends.cpp: comparing a collection with the published one. See collector_parts.h.
  *
  * Raises for memory only. Locks: those of published.cpp, and under them those of queue/event_counts.cpp. Runs in the
  * keeper and in backends, also on a standby.
  */
-#include "monitor/trends.h"
+#include "monitor/collector_parts.h"
 
 #include "monitor/published.h"
 #include "queue/event_counts.h"

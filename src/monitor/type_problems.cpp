@@ -5,8 +5,6 @@
  */
 #include "monitor/type_problems.h"
 
-#include <algorithm>
-
 #include "monitor/collection.h"
 #include "monitor/visible_errors.h"
 #include "server/calls/json.h"

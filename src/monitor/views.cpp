@@ -207,9 +207,7 @@ SQL_FUNCTION(queen_stat_events)
 {
 	LocalArray<core::EventCounts> all = {};
 
-	event_counts_each(
-		own_install_id(), [](const core::EventCounts &counts, void *to) { ((decltype(all) *) to)->append(counts); },
-		&all);
+	event_counts_each(own_install_id(), [&](const core::EventCounts &counts) { all.append(counts); });
 	InitMaterializedSRF(fcinfo, 0);
 	for (const core::EventCounts &counts : all)
 	{

@@ -5,11 +5,8 @@
  *
  * Raises. Locks: AccessShareLock on tables. Runs in the keeper and in backends, also on a standby.
  */
-#include "monitor/work_states.h"
+#include "monitor/collector_parts.h"
 
-#include <algorithm>
-
-#include "monitor/job_troubles.h"
 #include "server/processes/agenda.h"
 #include "server/tables/damage.h"
 #include "workqueue/counts/repair_requests.h"
@@ -551,9 +548,9 @@ scan_messages(WorkStatePass *pass)
 /* ---- the stored counts ---- */
 
 void
-add_shard(const ShardCounts *counts, void *pass)
+add_shard(const WorkStatePass *pass, const ShardCounts *counts)
 {
-	if (PriorityTally *lane = lane_of(((const WorkStatePass *) pass)->queues, counts->log_id, counts->priority))
+	if (PriorityTally *lane = lane_of(pass->queues, counts->log_id, counts->priority))
 	{
 		lane->ready.stored += counts->ready;
 		lane->in_flight.stored += counts->in_flight;
@@ -606,7 +603,7 @@ work_states_collect(Collection *collection, Snapshot snapshot, bool afresh)
 	if (pass.queues.count == 0)
 		return;
 	pass.queues.sort_by(&WorkQueue::log_id);
-	shard_rows_each(snapshot, add_shard, &pass);
+	shard_rows_each(snapshot, std::bind_front(add_shard, &pass));
 	if (!unless_damaged([&] { scan_messages(&pass); }))
 		return each_lane(&pass, show_stored_counts);
 	each_lane(&pass, [](const PriorityTally *lane) {

@@ -3,7 +3,6 @@
  *
  * Raises. Locks: AccessShareLock on the tables of leases. Runs in backends.
  */
-#include <algorithm>
 
 #include "consumer/roster.h"
 #include "consumer/worker_leases.h"

@@ -7,10 +7,7 @@
  */
 #include "queue/consumers.h"
 
-#include <atomic>
-
 #include "server/memory/kept_array.h"
-#include "server/memory/shared_memory.h"
 #include "server/own_worker.h"
 #include "server/processes/growing_array.h"
 #include "server/settings.h"
@@ -361,13 +358,8 @@ note_call(Place *place, int64 taken, TimestampTz now)
 const TransactionParticipant consumers_participant = {
 	nullptr, nullptr, consumers_ended, nullptr, kept_array_sub_committed<takes>, consumers_sub_aborted};
 
-void
-consumers_init()
-{
-	static constinit SharedPart part = {"queen consumers", 0, lay_out_consumers, attach, nullptr, measure_consumers};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart consumers_shared_part = {"queen consumers", 0, lay_out_consumers, attach, nullptr,
+													measure_consumers};
 
 void
 consumer_note(int64 queue_id, int64 group_id, int64 taken)
@@ -530,7 +522,7 @@ consumers_absent(int64 queue_id)
 }
 
 void
-consumers_each_lease(void (*visit)(uint64 key, int32 pid, void *arg), void *arg)
+consumers_each_lease(FunctionRef<void(uint64 key, int32 pid)> visit)
 {
 	for (int number = 0; consumers_memory != nullptr && number < MaxBackends; number++)
 	{
@@ -541,7 +533,7 @@ consumers_each_lease(void (*visit)(uint64 key, int32 pid, void *arg), void *arg)
 		{
 			const uint64 lease = session->leases[i].load(std::memory_order_relaxed);
 
-			visit(lease >> pid_bits, (int32) (lease & ((1 << pid_bits) - 1)), arg);
+			visit(lease >> pid_bits, (int32) (lease & ((1 << pid_bits) - 1)));
 		}
 	}
 }

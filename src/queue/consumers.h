@@ -9,7 +9,9 @@
 #define QUEEN_QUEUE_CONSUMERS_H
 
 #include "server/calls/errors.h"
+#include "server/function_ref.h"
 #include "server/memory/containers.h"
+#include "server/memory/shared_memory.h"
 #include "server/transactions/xact.h"
 
 namespace queen
@@ -17,8 +19,7 @@ namespace queen
 
 extern const TransactionParticipant consumers_participant;
 
-/* Called once by _PG_init. */
-void consumers_init();
+extern const SharedPart consumers_shared_part;
 
 /* This session asks for messages, and has taken so many. Call it for paused queues, too; repeating it does no harm. */
 void consumer_note(int64 queue_id, int64 group_id, int64 taken = 0);
@@ -104,7 +105,7 @@ consumer_lease_key(uint64 nonce)
 }
 
 /* Call visit for the last leases of each session of any database, including sessions that have ended. */
-void consumers_each_lease(void (*visit)(uint64 key, int32 pid, void *arg), void *arg);
+void consumers_each_lease(FunctionRef<void(uint64 key, int32 pid)> visit);
 
 } // namespace queen
 

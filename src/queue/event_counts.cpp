@@ -6,12 +6,8 @@
  */
 #include "queue/event_counts.h"
 
-#include <algorithm>
-#include <atomic>
-
 #include "queue/priorities.h"
 #include "server/memory/kept_array.h"
-#include "server/memory/shared_memory.h"
 #include "server/settings.h"
 
 namespace queen
@@ -260,13 +256,8 @@ note_removal(const core::EventObject &object, int64 new_id)
 
 const TransactionParticipant event_counts_participant = {nullptr, nullptr, ended, nullptr, sub_committed, sub_aborted};
 
-void
-event_counts_init()
-{
-	static constinit SharedPart part = {"queen event counts", 0, lay_out, attach_to<head>, forget_database, measure};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart event_counts_shared_part = {"queen event counts", 0,		 lay_out, attach_to<head>,
+													   forget_database,		 measure};
 
 void
 event_note_log(Oid install_id, int64 queue_id, Event event, uint64 amount)
@@ -337,7 +328,7 @@ event_counts_reset(Oid install_id, int64 queue_id, TimestampTz now)
 }
 
 void
-event_counts_each(Oid install_id, void (*visit)(const core::EventCounts &counts, void *arg), void *arg)
+event_counts_each(Oid install_id, FunctionRef<void(const core::EventCounts &counts)> visit)
 {
 	for (uint32 i = 0; head != nullptr && i < table_count; i++)
 		with_table(i, LW_SHARED, [&](auto &table) {
@@ -345,7 +336,7 @@ event_counts_each(Oid install_id, void (*visit)(const core::EventCounts &counts,
 			uint32 at = 0;
 
 			while (core::event_read(table, MyDatabaseId, install_id, &at, &counts))
-				visit(counts, arg);
+				visit(counts);
 		});
 }
 

@@ -9,6 +9,8 @@
 #define QUEEN_QUEUE_EVENT_COUNTS_H
 
 #include "core/event_counts.h"
+#include "server/function_ref.h"
+#include "server/memory/shared_memory.h"
 #include "server/pg.h"
 #include "server/transactions/xact.h"
 
@@ -20,8 +22,7 @@ using core::EventScope;
 
 extern const TransactionParticipant event_counts_participant;
 
-/* Called once by _PG_init. */
-void event_counts_init();
+extern const SharedPart event_counts_shared_part;
 
 /* Note an event of a log queue, of a group (which counts for its queue too), or of one priority of a work queue. */
 void event_note_log(Oid install_id, int64 queue_id, Event event, uint64 amount);
@@ -45,7 +46,7 @@ void event_note_group_renewed(Oid install_id, int64 queue_id, int64 group_id, in
 bool event_counts_reset(Oid install_id, int64 queue_id, TimestampTz now);
 
 /* Call visit for all counts of this database's tables. It runs under a lock, and may raise for memory only. */
-void event_counts_each(Oid install_id, void (*visit)(const core::EventCounts &counts, void *arg), void *arg);
+void event_counts_each(Oid install_id, FunctionRef<void(const core::EventCounts &counts)> visit);
 
 /* Returns false if the object has no counts. Never raises. */
 bool event_counts_find(const core::EventObject &object, core::EventCounts *found);

@@ -13,7 +13,6 @@
 #include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
-#include "server/tables/table_access.h"
 #include "wakeup/notify_queue.h"
 
 namespace queen
@@ -99,21 +98,14 @@ void
 read_table(Oid oid, Snapshot snapshot, void (*read_row)(std::span<const Datum> values))
 {
 	Relation table = try_table_open(oid, AccessShareLock);
-	TupleTableSlot *slot;
-	TableScanDesc scan;
 
 	/* the extension was dropped meanwhile; the invalidation makes is_node read again */
 	if (table == nullptr)
 		return;
-	slot = table_slot_create(table, nullptr);
-	scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
+	relation_each(table, snapshot, [&](TupleTableSlot *slot) {
 		slot_getallattrs(slot);
 		read_row({slot->tts_values, (size_t) slot->tts_nvalid});
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
+	});
 	table_close(table, AccessShareLock);
 }
 
@@ -222,8 +214,6 @@ node_argument(FunctionCallInfo fcinfo, int argno)
 
 } // namespace
 
-extern "C"
-{
 /* Never raises. */
 static void
 queen_node_invalidated(Datum arg, Oid relid)
@@ -231,7 +221,6 @@ queen_node_invalidated(Datum arg, Oid relid)
 	if (!OidIsValid(relid) || !OidIsValid(node.bucket_table) || relid == node.membership_table ||
 		relid == node.bucket_table)
 		invalidations++;
-}
 }
 
 void

@@ -12,7 +12,6 @@
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/sequences.h"
-#include "wakeup/gates.h"
 #include "wakeup/notify_queue.h"
 
 namespace queen
@@ -53,25 +52,11 @@ channel_name(uint64 channel)
 void
 notify_all()
 {
-	Snapshot snapshot;
-	QueueTable queues;
-	IndexScan scan;
-	QueueRow queue;
-
 	lock_extension();
-	snapshot = register_latest_snapshot();
-	queue_table_open(&queues, AccessShareLock);
-	queue_scan_open(&scan, &queues, QueueIndex::by_id, snapshot);
-	index_scan_start(&scan);
-	while (index_scan_next(&scan))
-	{
-		queue_row_from_slot(scan.slot, &queue);
-		if (queue.options.notify)
-			Async_Notify(channel_name(queue_channel(&queue.tenant, queue.name, (int) strlen(queue.name))), nullptr);
-	}
-	index_scan_close(&scan);
-	queue_table_close(&queues);
-	UnregisterSnapshot(snapshot);
+	queues_each(nullptr, [](const QueueRow *queue) {
+		if (queue->options.notify)
+			Async_Notify(channel_name(queue_channel(&queue->tenant, queue->name, (int) strlen(queue->name))), nullptr);
+	});
 }
 
 } // namespace

@@ -5,9 +5,6 @@
  */
 #include "queue/queue_options.h"
 
-#include <algorithm>
-#include <string_view>
-
 #include "queue/queues.h"
 #include "server/calls/json.h"
 
@@ -110,15 +107,8 @@ value_kind(const JsonbValue *value)
 [[noreturn]] void
 raise_option_type(const char *option, const JsonbValue *value, const char *expected)
 {
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("option \"%s\" must be %s", option, expected),
-					errdetail("The value is %s.", value_kind(value))));
-	pg_unreachable();
-}
-
-double
-option_number(const JsonbValue *value)
-{
-	return DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric)));
+	raise_invalid(errmsg("option \"%s\" must be %s", option, expected),
+				  errdetail("The value is %s.", value_kind(value)));
 }
 
 char *
@@ -139,13 +129,11 @@ duration_option(const char *option, const JsonbValue *value, int64 least, int64 
 {
 	if (value->type == jbvNumeric)
 	{
-		double seconds = option_number(value);
+		double seconds = json_float_of(value);
 
 		if (!(seconds * USECS_PER_SEC >= (double) least && seconds * USECS_PER_SEC <= (double) most))
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("option \"%s\" value %.15g s is out of range", option, seconds),
-					 errhint("The value must be between %s and %s.", interval_text(least), interval_text(most))));
+			raise_invalid(errmsg("option \"%s\" value %.15g s is out of range", option, seconds),
+						  errhint("The value must be between %s and %s.", interval_text(least), interval_text(most)));
 		return (int64) std::rint(seconds * USECS_PER_SEC);
 	}
 	if (value->type == jbvString)
@@ -171,11 +159,10 @@ integer_option(const char *option, const JsonbValue *value, int32 least, int32 m
 
 	if (value->type != jbvNumeric)
 		raise_option_type(option, value, psprintf("an integer%s", or_word));
-	number = option_number(value);
+	number = json_float_of(value);
 	if (!(number >= least && number <= most) || number != (double) (int32) number)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("option \"%s\" value %.15g is out of range", option, number),
-						errhint("The value must be an integer between %d and %d%s.", least, most, or_word)));
+		raise_invalid(errmsg("option \"%s\" value %.15g is out of range", option, number),
+					  errhint("The value must be an integer between %d and %d%s.", least, most, or_word));
 	return (int32) number;
 }
 
@@ -200,10 +187,8 @@ compression_option(const JsonbValue *value)
 			atoi(digits) <= core::zstd_level_max)
 			return atoi(digits);
 	}
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("invalid value \"%s\" for option \"compression\"", excerpt(text)),
-					errhint("Valid values are \"none\", \"zstd\", and \"zstd:1\" to \"zstd:19\".")));
-	pg_unreachable();
+	raise_invalid(errmsg("invalid value \"%s\" for option \"compression\"", excerpt(text)),
+				  errhint("Valid values are \"none\", \"zstd\", and \"zstd:1\" to \"zstd:19\"."));
 }
 
 /* The position of a word among the valid ones. */
@@ -223,10 +208,8 @@ word_option(const char *option, const JsonbValue *value, std::span<const char *c
 	for (Size i = 0; i < words.size(); i++)
 		if (strcmp(string_of(value), words[i]) == 0)
 			return (int64) i;
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("invalid value \"%s\" for option \"%s\"", excerpt(string_of(value)), option),
-					errhint("Valid values are %s.", listed("and"))));
-	pg_unreachable();
+	raise_invalid(errmsg("invalid value \"%s\" for option \"%s\"", excerpt(string_of(value)), option),
+				  errhint("Valid values are %s.", listed("and")));
 }
 
 /* What a value of -1 is called, if the option allows it. */
@@ -370,11 +353,9 @@ find_option(const char *name, QueueKind kind)
 				return option;
 			appendStringInfo(&valid, "%s%s", valid.len > 0 ? ", " : "", option.name);
 		}
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("unrecognized option \"%s\" of a %s queue", excerpt(name),
-						   kind == QueueKind::work ? "work" : "log"),
-					errhint("Valid options are: %s.", valid.data)));
-	pg_unreachable();
+	raise_invalid(
+		errmsg("unrecognized option \"%s\" of a %s queue", excerpt(name), kind == QueueKind::work ? "work" : "log"),
+		errhint("Valid options are: %s.", valid.data));
 }
 
 /* A null restores the default. */
@@ -409,16 +390,14 @@ check_backoff(const QueueRow *row)
 	const QueueOptions *options = &row->options;
 
 	if (options->retry_delay_base > options->retry_delay_max)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("retry_delay_base (%s) must not exceed retry_delay_max (%s)",
-							   interval_text(options->retry_delay_base), interval_text(options->retry_delay_max)),
-						errhint("Set both options in one call.")));
+		raise_invalid(errmsg("retry_delay_base (%s) must not exceed retry_delay_max (%s)",
+							 interval_text(options->retry_delay_base), interval_text(options->retry_delay_max)),
+					  errhint("Set both options in one call."));
 	if (row->kind == QueueKind::log && options->retry_delay_max > max_fixed_retry_delay)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("option \"retry_delay_max\" value %s is out of range for a log queue",
-							   interval_text(options->retry_delay_max)),
-						errdetail("A message that waits for its retry holds up its partition."),
-						errhint("The value must be at most %s.", interval_text(max_fixed_retry_delay))));
+		raise_invalid(errmsg("option \"retry_delay_max\" value %s is out of range for a log queue",
+							 interval_text(options->retry_delay_max)),
+					  errdetail("A message that waits for its retry holds up its partition."),
+					  errhint("The value must be at most %s.", interval_text(max_fixed_retry_delay)));
 }
 
 } // namespace
@@ -487,9 +466,8 @@ library_defaults_parse(QueueKind kind, Jsonb *given)
 		const Option &option = option_named(name);
 
 		if (!concerns_retries(option))
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-							errmsg("a library cannot have a default for option \"%s\"", excerpt(name)),
-							errhint("It can for the number of attempts and the delays between them.")));
+			raise_invalid(errmsg("a library cannot have a default for option \"%s\"", excerpt(name)),
+						  errhint("It can for the number of attempts and the delays between them."));
 		stored = jsonb_with(stored, name, psprintf("%lld", (long long) option.get(&alone.options)));
 	});
 	return stored;
@@ -531,21 +509,11 @@ queue_option_is_set(const QueueRow *row, const char *name)
 void
 queue_options_merge(QueueRow *row, Jsonb *changes)
 {
-	JsonbIterator *iterator = JsonbIteratorInit(&changes->root);
-	JsonbIteratorToken token;
-	JsonbValue value;
-	const char *name = "";
-
 	if (!JB_ROOT_IS_OBJECT(changes))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("options must be a JSON object"),
-						errhint("For example: '{\"lease_time\": \"1 minute\"}'.")));
-	while ((token = JsonbIteratorNext(&iterator, &value, true)) != WJB_DONE)
-	{
-		if (token == WJB_KEY)
-			name = string_of(&value);
-		else if (token == WJB_VALUE)
-			store(row, find_option(name, row->kind), &value);
-	}
+		raise_invalid(errmsg("options must be a JSON object"),
+					  errhint("For example: '{\"lease_time\": \"1 minute\"}'."));
+	jsonb_each_member(changes,
+					  [&](const char *name, JsonbValue *value) { store(row, find_option(name, row->kind), value); });
 	queue_options_read(row);
 	check_backoff(row);
 }

@@ -18,33 +18,32 @@
 namespace queen
 {
 
-void
-queue_table_open(QueueTable *queues, LOCKMODE mode)
+/* Each lookup opens the one index that it needs, because a call has few fast-path locks to spare. */
+enum class QueueIndex
 {
-	queues->table = open_table(Table::queues, mode);
-	queues->mode = mode;
-}
-
-void
-queue_table_close(QueueTable *queues)
-{
-	table_close(queues->table, NoLock);
-}
+	by_name,
+	by_id,
+	by_log,
+};
 
 static Relation
-open_queue_index(const QueueTable *queues, QueueIndex by)
+open_queue_index(Relation table, QueueIndex by, LOCKMODE mode)
 {
 	if (by == QueueIndex::by_name)
-		return open_index(queues->table, {queue_col_tenant + 1, queue_col_name + 1}, queues->mode);
-	return open_index(queues->table,
-					  {by == QueueIndex::by_id ? AttrNumber{queue_col_id + 1} : AttrNumber{queue_col_log_id + 1}},
-					  queues->mode);
+		return open_index(table, {queue_col_tenant + 1, queue_col_name + 1}, mode);
+	return open_index(
+		table, {by == QueueIndex::by_id ? AttrNumber{queue_col_id + 1} : AttrNumber{queue_col_log_id + 1}}, mode);
 }
 
-void
-queue_scan_open(IndexScan *scan, const QueueTable *queues, QueueIndex by, Snapshot snapshot)
+template <typename Use>
+static bool
+with_queues(LOCKMODE mode, Use use)
 {
-	index_scan_open_own(scan, queues->table, open_queue_index(queues, by), queues->mode, snapshot);
+	Relation table = open_table(Table::queues, mode);
+	const bool result = use(table);
+
+	table_close(table, NoLock);
+	return result;
 }
 
 void
@@ -67,122 +66,92 @@ queue_row_from_slot(TupleTableSlot *slot, QueueRow *row)
 }
 
 static bool
-find_by(QueueTable *queues, QueueIndex by, IndexKeys keys, QueueRow *row)
+find_by(QueueIndex by, IndexKeys keys, QueueRow *row, LOCKMODE mode = AccessShareLock)
 {
-	Relation index = open_queue_index(queues, by);
-	const bool found =
-		find_row(queues->table, index, keys, [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
+	return with_queues(mode, [&](Relation table) {
+		Relation index = open_queue_index(table, by, mode);
+		const bool found = find_row(table, index, keys, [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
 
-	index_close(index, queues->mode);
-	return found;
+		index_close(index, mode);
+		return found;
+	});
 }
 
 /* Each call needs its queue's row, which is mostly where this session has last seen it. */
 template <typename IsWanted>
 static bool
-find_again(QueueTable *queues, QueueIndex by, IndexKeys keys, uint32 hash, IsWanted is_wanted, QueueRow *row)
+find_again(QueueIndex by, IndexKeys keys, uint32 hash, IsWanted is_wanted, QueueRow *row, LOCKMODE mode)
 {
 	static constinit ItemPointerData places[256] = {};
 	ItemPointerData &place = places[hash % lengthof(places)];
-	TupleTableSlot *slot = table_slot_create(queues->table, nullptr);
+	Relation table = open_table(Table::queues, mode);
+	TupleTableSlot *slot = table_slot_create(table, nullptr);
 	Snapshot snapshot = register_latest_snapshot();
-	bool found = fetch_row_at(queues->table, place, snapshot, slot) && is_wanted(slot);
+	bool found = fetch_row_at(table, place, snapshot, slot) && is_wanted(slot);
 
 	if (found)
 		queue_row_from_slot(slot, row);
 	ExecDropSingleTupleTableSlot(slot);
 	UnregisterSnapshot(snapshot);
-	found = found || find_by(queues, by, keys, row);
+	table_close(table, NoLock);
+	found = found || find_by(by, keys, row, mode);
 	place = found ? row->tid : ItemPointerData{};
 	return found;
 }
 
 bool
-queue_find(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row, LOCKMODE mode)
 {
 	const auto is_wanted = [&](TupleTableSlot *slot) {
 		return memcmp(DatumGetUUIDP(slot_datum(slot, queue_col_tenant)), tenant, UUID_LEN) == 0 &&
 			   varlena_bytes(slot_datum(slot, queue_col_name)) == std::string_view(name.data, (Size) name.size);
 	};
 
-	return find_again(queues, QueueIndex::by_name, {tenant, name},
-					  hash_bytes((const unsigned char *) name.data, name.size), is_wanted, row);
-}
-
-bool
-queue_find_by_id(QueueTable *queues, int64 queue_id, QueueRow *row)
-{
-	return find_by(queues, QueueIndex::by_id, {queue_id}, row);
-}
-
-bool
-queue_find_by_log(QueueTable *queues, int64 log_id, QueueRow *row)
-{
-	const auto is_wanted = [&](TupleTableSlot *slot) { return slot_int8(slot, queue_col_log_id) == log_id; };
-
-	return find_again(queues, QueueIndex::by_log, {log_id}, (uint32) log_id, is_wanted, row);
-}
-
-template <typename Find>
-static bool
-open_and_find(Find find)
-{
-	QueueTable queues;
-	bool found;
-
-	queue_table_open(&queues, AccessShareLock);
-	found = find(&queues);
-	queue_table_close(&queues);
-	return found;
-}
-
-bool
-queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row)
-{
-	return open_and_find([&](QueueTable *queues) { return queue_find(queues, tenant, name, row); });
+	return find_again(QueueIndex::by_name, {tenant, name}, hash_bytes((const unsigned char *) name.data, name.size),
+					  is_wanted, row, mode);
 }
 
 bool
 queue_find_by_id(int64 queue_id, QueueRow *row)
 {
-	return open_and_find([&](QueueTable *queues) { return queue_find_by_id(queues, queue_id, row); });
+	return find_by(QueueIndex::by_id, {queue_id}, row);
 }
 
 bool
 queue_find_by_log(int64 log_id, QueueRow *row)
 {
-	return open_and_find([&](QueueTable *queues) { return queue_find_by_log(queues, log_id, row); });
+	const auto is_wanted = [&](TupleTableSlot *slot) { return slot_int8(slot, queue_col_log_id) == log_id; };
+
+	return find_again(QueueIndex::by_log, {log_id}, (uint32) log_id, is_wanted, row, AccessShareLock);
 }
 
 bool
 queue_find_from(int64 queue_id, QueueRow *row)
 {
-	return open_and_find([&](QueueTable *queues) {
-		return find_by(queues, QueueIndex::by_id, {{key_from, queue_id}}, row);
-	});
+	return find_by(QueueIndex::by_id, {{key_from, queue_id}}, row);
 }
 
 void
-queues_each(Snapshot snapshot, void (*fn)(const QueueRow *row, void *arg), void *arg)
+queues_each(Snapshot snapshot, FunctionRef<void(const QueueRow *row)> fn)
 {
 	table_each(Table::queues, snapshot, [&](TupleTableSlot *slot) {
 		QueueRow row;
 
 		queue_row_from_slot(slot, &row);
-		fn(&row, arg);
+		fn(&row);
 	});
 }
 
 LogState
-queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId *changer)
+queue_log_state(int64 queue_id, int64 log_id, TransactionId *changer)
 {
 	IndexScan scan;
 	QueueRow row;
 	LogState state = LogState::gone;
+	SnapshotData dirty;
 
-	index_scan_open_dirty(&scan, queues->table, open_queue_index(queues, QueueIndex::by_id));
-	scan.own_index = true;
-	scan.index_lock = queues->mode;
+	InitDirtySnapshot(dirty);
+	index_scan_open(&scan, Table::queues, {queue_col_id + 1}, AccessShareLock, &dirty);
 	index_scan_start(&scan, {queue_id});
 	/* backwards, because the newest version tends to be the last */
 	while (state != LogState::alive && index_scan_next(&scan, BackwardScanDirection))
@@ -190,18 +159,17 @@ queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId 
 		if (slot_int8(scan.slot, queue_col_log_id) != log_id)
 			continue;
 		/* keep looking after a replaced version: a change of options leaves a newer one with the same log */
-		if (TransactionIdIsValid(scan.dirty.xmax) ||
-			(TransactionIdIsValid(scan.dirty.xmin) && row_is_replaced(scan.slot)))
+		if (TransactionIdIsValid(dirty.xmax) || (TransactionIdIsValid(dirty.xmin) && row_is_replaced(scan.slot)))
 		{
 			state = LogState::changing;
-			*changer = TransactionIdIsValid(scan.dirty.xmax) ? scan.dirty.xmax : scan.dirty.xmin;
+			*changer = TransactionIdIsValid(dirty.xmax) ? dirty.xmax : dirty.xmin;
 		}
 		else
 			state = LogState::alive;
 	}
 	index_scan_close(&scan);
 	/* a dirty scan may miss a row that is being moved */
-	if (state == LogState::gone && queue_find_by_id(queues, queue_id, &row) && row.log_id == log_id)
+	if (state == LogState::gone && queue_find_by_id(queue_id, &row) && row.log_id == log_id)
 		state = LogState::alive;
 	return state;
 }
@@ -211,7 +179,6 @@ raise_unknown_queue(Name name)
 {
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", name_to_cstring(name)),
 					errhint("Create it with queen.create_queue(), or by a first push with queen.auto_create on.")));
-	pg_unreachable();
 }
 
 void
@@ -219,7 +186,6 @@ raise_queue_not_found(Name name)
 {
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", name_to_cstring(name)),
 					errhint("queen.describe_queues() shows the existing queues.")));
-	pg_unreachable();
 }
 
 void
@@ -252,27 +218,23 @@ static constexpr const char *guessed_extra = "guessed";
 int64
 queue_guessed_messages(const QueueRow *row)
 {
-	JsonbValue *count =
-		row->kind == QueueKind::log ? jsonb_member(queue_extra(row, guessed_extra), "messages") : nullptr;
-
-	return count != nullptr && count->type == jbvNumeric
-			   ? DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(count->val.numeric)))
-			   : -1;
+	return row->kind == QueueKind::log ? jsonb_integer(queue_extra(row, guessed_extra), "messages", -1) : -1;
 }
 
 void
-queue_set_guessed_messages(QueueTable *queues, QueueRow *row, int64 count)
+queue_set_guessed_messages(QueueRow *row, int64 count)
 {
+	Relation table = open_table(Table::queues, RowExclusiveLock);
+
 	queue_set_extra(row, guessed_extra, count >= 0 ? psprintf("{\"messages\": %lld}", (long long) count) : nullptr);
 	/* nobody caches it or waits for it, so a fire need not invalidate all names */
-	update_row(queues->table, row->tid, queue_cols, row->values, row->nulls);
-	CommandCounterIncrement();
+	update_row(table, row->tid, queue_cols, row->values, row->nulls);
+	table_close(table, NoLock);
 }
 
 void
 queue_confirm_guess(int64 queue_id)
 {
-	QueueTable queues;
 	QueueRow row;
 
 	if (!queue_find_by_id(queue_id, &row) || queue_guessed_messages(&row) < 0)
@@ -280,10 +242,8 @@ queue_confirm_guess(int64 queue_id)
 
 	const pg_uuid_t tenant = row.tenant;
 
-	queue_table_open(&queues, RowExclusiveLock);
-	if (queue_lock_briefly(&queues, &tenant, name_from_cstring(row.name), &row))
-		queue_set_guessed_messages(&queues, &row, -1);
-	queue_table_close(&queues);
+	if (queue_lock_briefly(&tenant, name_from_cstring(row.name), &row))
+		queue_set_guessed_messages(&row, -1);
 }
 
 void
@@ -303,12 +263,11 @@ queue_declare_kind(QueueRow *row, QueueKind kind)
 }
 
 static void
-insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind kind, bool is_guess)
+insert_queue(Relation table, const pg_uuid_t *tenant, Name name, QueueKind kind, bool is_guess)
 {
 	Datum values[queue_cols] = {};
 	bool nulls[queue_cols];
 
-	Assert(CheckRelationLockedByMe(queues->table, RowExclusiveLock, true));
 	memset(nulls, true, sizeof(nulls));
 	values[queue_col_id] = values[queue_col_log_id] = Int64GetDatum(next_id(Sequence::queue_ids));
 	values[queue_col_tenant] = UUIDPGetDatum(tenant);
@@ -324,50 +283,44 @@ insert_queue(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueKind k
 	if (is_guess)
 		values[queue_col_more_options] = JsonbPGetDatum(jsonb_with(nullptr, guessed_extra, "{\"messages\": 0}"));
 	/* if another transaction was first, the caller finds its row */
-	(void) insert_row_unless_exists(queues->table, queue_cols, values, nulls);
+	(void) insert_row_unless_exists(table, queue_cols, values, nulls);
 	xact_notes_tell_event(gate_key_of_name(own_install_id(), tenant, name.data, name.size));
 }
 
 void
-queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row, QueueKind kind,
-			 bool is_guess)
+queue_ensure(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row, QueueKind kind, bool is_guess)
 {
-	while (!queue_find(queues, tenant, name, row))
+	while (!queue_find(tenant, name, row, RowExclusiveLock))
 	{
 		node_check_may_create(name);
 		if (!may_create)
 			raise_unknown_queue(name);
 
-		Relation by_name = open_queue_index(queues, QueueIndex::by_name);
-		const Creation creation = look_for_creation(queues->table, by_name, tenant, name, true, "queue");
+		Relation table = open_table(Table::queues, RowExclusiveLock);
+		Relation by_name = open_queue_index(table, QueueIndex::by_name, RowExclusiveLock);
+		const Creation creation = look_for_creation(table, by_name, tenant, name, true, "queue");
 
-		index_close(by_name, queues->mode);
+		index_close(by_name, RowExclusiveLock);
 		if (creation == Creation::absent)
 		{
 			quota_check_queues(tenant, name);
-			insert_queue(queues, tenant, name, kind, is_guess);
+			insert_queue(table, tenant, name, kind, is_guess);
 		}
+		table_close(table, NoLock);
 	}
 }
 
-/* Find a queue and lock its row, waiting if necessary. Returns false if there is none. */
-static bool
-lock_if_exists(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row,
-			   LockTupleMode mode = LockTupleExclusive)
+bool
+queue_lock(const pg_uuid_t *tenant, Name name, QueueRow *row, LockTupleMode mode)
 {
-	Relation by_name = open_queue_index(queues, QueueIndex::by_name);
-	const bool found = find_and_lock_row(queues->table, by_name, {tenant, name}, mode,
-										 [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
+	return with_queues(RowExclusiveLock, [&](Relation table) {
+		Relation by_name = open_queue_index(table, QueueIndex::by_name, RowExclusiveLock);
+		const bool found = find_and_lock_row(table, by_name, {tenant, name}, mode,
+											 [&](TupleTableSlot *slot) { queue_row_from_slot(slot, row); });
 
-	index_close(by_name, queues->mode);
-	return found;
-}
-
-static void
-lock_by_name(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
-{
-	if (!lock_if_exists(queues, tenant, name, row))
-		raise_unknown_queue(name);
+		index_close(by_name, RowExclusiveLock);
+		return found;
+	});
 }
 
 void
@@ -399,78 +352,76 @@ queue_set_extra(QueueRow *row, const char *name, const char *json)
 	row->nulls[queue_col_more_options] = JB_ROOT_COUNT(all) == 0;
 }
 
-bool
-queue_lock(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
-{
-	return lock_if_exists(queues, tenant, name, row);
-}
-
 void
 raise_queue_locked(Name name)
 {
 	ereport(ERROR, (errcode(errcode_flush_timeout),
 					errmsg("could not lock queue \"%s\" within queen.flush_timeout", name_to_cstring(name)),
 					errdetail("Another open transaction is using or changing it."), errhint("Retry the transaction.")));
-	pg_unreachable();
 }
 
 bool
-queue_lock_briefly(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+queue_lock_briefly(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
 	bool found = false;
 
-	if (!within_flush_timeout([&] { found = lock_if_exists(queues, tenant, name, row); }))
+	if (!within_flush_timeout([&] { found = queue_lock(tenant, name, row); }))
 		raise_queue_locked(name);
 	return found;
 }
 
 void
-queue_write_locked(QueueTable *queues, QueueRow *row)
+queue_write_locked(QueueRow *row)
 {
-	Assert(CheckRelationLockedByMe(queues->table, RowExclusiveLock, true));
-	invalidate_names(queues->table);
+	Relation table = open_table(Table::queues, RowExclusiveLock);
+
+	invalidate_names();
 	queue_tell(row->queue_id);
-	update_row(queues->table, row->tid, queue_cols, row->values, row->nulls);
+	update_row(table, row->tid, queue_cols, row->values, row->nulls);
+	table_close(table, NoLock);
 }
 
 bool
-queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool paused)
+queue_set_paused(const pg_uuid_t *tenant, Name name, bool paused)
 {
 	QueueRow row;
 
-	lock_by_name(queues, tenant, name, &row);
+	if (!queue_lock(tenant, name, &row))
+		raise_unknown_queue(name);
 	if (row.paused == paused)
 		return false;
 	row.values[queue_col_paused] = BoolGetDatum(paused);
-	queue_write_locked(queues, &row);
+	queue_write_locked(&row);
 	return true;
 }
 
 bool
-queue_hold(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+queue_hold(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	return lock_if_exists(queues, tenant, name, row, LockTupleKeyShare);
+	return queue_lock(tenant, name, row, LockTupleKeyShare);
 }
 
 bool
-queue_delete(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+queue_delete(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	if (!lock_if_exists(queues, tenant, name, row))
+	if (!queue_lock(tenant, name, row))
 		return false;
-	Assert(CheckRelationLockedByMe(queues->table, RowExclusiveLock, true));
-	invalidate_names(queues->table);
+	Relation table = open_table(Table::queues, RowExclusiveLock);
+
+	invalidate_names();
 	queue_tell(row->queue_id);
-	delete_row(queues->table, &row->tid);
+	delete_row(table, &row->tid);
+	table_close(table, NoLock);
 	return true;
 }
 
 bool
-queue_renew_log(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
+queue_renew_log(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	if (!lock_if_exists(queues, tenant, name, row))
+	if (!queue_lock(tenant, name, row))
 		return false;
 	row->values[queue_col_log_id] = Int64GetDatum(next_id(Sequence::queue_ids));
-	queue_write_locked(queues, row);
+	queue_write_locked(row);
 	return true;
 }
 

@@ -6,8 +6,8 @@
 
 #include "queue/queue_options.h"
 #include "server/calls/errors.h"
+#include "server/function_ref.h"
 #include "server/pg.h"
-#include "server/tables/relations.h"
 #include "server/tables/table_access.h"
 
 namespace queen
@@ -45,33 +45,8 @@ struct QueueRow
 	bool nulls[queue_cols];
 };
 
-/* queen.queues. Each lookup opens the one index that it needs, because a call has few fast-path locks to spare. */
-struct QueueTable
-{
-	Relation table;
-	LOCKMODE mode;
-};
-
-enum class QueueIndex
-{
-	by_name,
-	by_id,
-	by_log,
-};
-
-void queue_table_open(QueueTable *queues, LOCKMODE mode);
-void queue_table_close(QueueTable *queues);
-
-/* Like index_scan_open. */
-void queue_scan_open(IndexScan *scan, const QueueTable *queues, QueueIndex by, Snapshot snapshot = nullptr);
-
 /* Find by name or id with the latest snapshot. False when there is none. */
-bool queue_find(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
-bool queue_find_by_id(QueueTable *queues, int64 queue_id, QueueRow *row);
-bool queue_find_by_log(QueueTable *queues, int64 log_id, QueueRow *row);
-
-/* The same for a single lookup: these open and close the table themselves. */
-bool queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row);
+bool queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row, LOCKMODE mode = AccessShareLock);
 bool queue_find_by_id(int64 queue_id, QueueRow *row);
 bool queue_find_by_log(int64 log_id, QueueRow *row);
 
@@ -79,7 +54,7 @@ bool queue_find_by_log(int64 log_id, QueueRow *row);
 bool queue_find_from(int64 queue_id, QueueRow *row);
 
 /* Call fn for each queue of any tenant that the snapshot sees, in no order. */
-void queues_each(Snapshot snapshot, void (*fn)(const QueueRow *row, void *arg), void *arg);
+void queues_each(Snapshot snapshot, FunctionRef<void(const QueueRow *row)> fn);
 
 /* For a call that only reads the row: find it, or raise 42704. */
 void queue_get(const pg_uuid_t *tenant, Name name, QueueRow *row);
@@ -95,7 +70,7 @@ void queue_check_kind(const QueueRow *row, QueueKind kind, const char *hint);
  * timers. These return and set that count, which is -1 for any other queue. Setting it needs the row locked.
  */
 int64 queue_guessed_messages(const QueueRow *row);
-void queue_set_guessed_messages(QueueTable *queues, QueueRow *row, int64 count);
+void queue_set_guessed_messages(QueueRow *row, int64 count);
 
 /* Call when a group goes: what it has consumed must not come again as jobs. Waits for the row of a guessed log. */
 void queue_confirm_guess(int64 queue_id);
@@ -128,7 +103,7 @@ enum class LogState
 };
 
 /* Check cached ids with a dirty scan. If the log is changing, *changer is the transaction to wait for. */
-LogState queue_log_state(QueueTable *queues, int64 queue_id, int64 log_id, TransactionId *changer);
+LogState queue_log_state(int64 queue_id, int64 log_id, TransactionId *changer);
 
 /* Copy a row of queen.queues out of a slot. */
 void queue_row_from_slot(TupleTableSlot *slot, QueueRow *row);
@@ -137,18 +112,18 @@ void queue_row_from_slot(TupleTableSlot *slot, QueueRow *row);
  * Find a queue of any kind, or create one of this kind. Waits for a concurrent creation up to queen.flush_timeout
  * (QN002). Raises 42704 if the queue is missing and may_create is false.
  */
-void queue_ensure(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row,
-				  QueueKind kind = QueueKind::log, bool is_guess = false);
+void queue_ensure(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *row, QueueKind kind = QueueKind::log,
+				  bool is_guess = false);
 
 /* Find a queue and lock its row, waiting if necessary. Returns false if there is none. */
-bool queue_lock(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+bool queue_lock(const pg_uuid_t *tenant, Name name, QueueRow *row, LockTupleMode mode = LockTupleExclusive);
 
 /* The same, but wait only up to queen.flush_timeout. The second function raises that QN002. */
-bool queue_lock_briefly(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+bool queue_lock_briefly(const pg_uuid_t *tenant, Name name, QueueRow *row);
 [[noreturn]] void raise_queue_locked(Name name);
 
 /* Write the values of a row that is locked. This can be done once: the row's tid is stale afterwards. */
-void queue_write_locked(QueueTable *queues, QueueRow *row);
+void queue_write_locked(QueueRow *row);
 
 /* An object that is stored among the row's options, and is none of them; null if missing. A null json removes it. */
 Jsonb *queue_extra(const QueueRow *row, const char *name);
@@ -164,17 +139,17 @@ inline constexpr const char *library_extra = "library";
 inline constexpr const char *encrypted_extra = "has_encrypted";
 
 /* Pause or resume a queue, waiting for its row's lock. Returns whether that changed anything; 42704 if it is missing. */
-bool queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool paused);
+bool queue_set_paused(const pg_uuid_t *tenant, Name name, bool paused);
 
 /* Lock a queue's row FOR KEY SHARE, which blocks drop, purge and configure. Returns false if it is missing. */
-bool queue_hold(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+bool queue_hold(const pg_uuid_t *tenant, Name name, QueueRow *row);
 
 /*
  * Delete a queue's row, or give the queue a new, empty log. Both wait for the row's lock, and leave the old ids in
  * *row. They return false if the queue is missing.
  */
-bool queue_delete(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
-bool queue_renew_log(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row);
+bool queue_delete(const pg_uuid_t *tenant, Name name, QueueRow *row);
+bool queue_renew_log(const pg_uuid_t *tenant, Name name, QueueRow *row);
 
 /* At the end of this transaction, tell the queue's waiters that its row or its groups may have changed. */
 void queue_tell(int64 queue_id);

@@ -32,17 +32,14 @@ quota_check(int64 count, int limit, const char *reached, const char *setting)
 int64
 count_queues(const pg_uuid_t *tenant)
 {
-	QueueTable queues;
 	IndexScan scan;
 	int64 count = 0;
 
-	queue_table_open(&queues, AccessShareLock);
-	queue_scan_open(&scan, &queues, QueueIndex::by_name);
+	index_scan_open(&scan, Table::queues, {queue_col_tenant + 1, queue_col_name + 1}, AccessShareLock);
 	index_scan_start(&scan, {tenant});
 	while (index_scan_next(&scan))
 		count++;
 	index_scan_close(&scan);
-	queue_table_close(&queues);
 	return count;
 }
 
@@ -61,14 +58,11 @@ quota_check_queues(const pg_uuid_t *tenant, Name queue)
 void
 reserve_queue(const pg_uuid_t *tenant, Name queue, QueueKind kind, bool is_guess)
 {
-	QueueTable queues;
 	QueueRow row;
 
 	if (setting_max_queues == 0 || !setting_auto_create)
 		return;
-	queue_table_open(&queues, RowExclusiveLock);
-	queue_ensure(&queues, tenant, queue, true, &row, kind, is_guess);
-	queue_table_close(&queues);
+	queue_ensure(tenant, queue, true, &row, kind, is_guess);
 }
 
 namespace

@@ -23,8 +23,6 @@ constinit object_access_hook_type next_hook = nullptr;
 
 } // namespace
 
-extern "C"
-{
 static void
 queen_object_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
 {
@@ -34,7 +32,6 @@ queen_object_access(ObjectAccessType access, Oid class_id, Oid object_id, int su
 		for (Size i = 0; i < listener_count; i++)
 			if (access != OAT_POST_ALTER || listeners[i].hears_alter)
 				listeners[i].listener(access, class_id, object_id);
-}
 }
 
 void

@@ -7,12 +7,19 @@
 #ifndef QUEEN_SERVER_PG_H
 #define QUEEN_SERVER_PG_H
 
+#include <algorithm>
+#include <atomic>
+#include <bit>
 #include <cmath>
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
+#include <functional>
 #include <initializer_list>
 #include <span>
+#include <string_view>
+#include <tuple>
+#include <utility>
 
 extern "C"
 {
@@ -189,6 +196,8 @@ extern "C"
 	}
 
 /* The head of its definition. */
-#define SQL_FUNCTION(name) QUEEN_FUNCTION(name) Datum name(PG_FUNCTION_ARGS)
+#define SQL_FUNCTION(name) \
+	QUEEN_FUNCTION(name)   \
+	Datum name(PG_FUNCTION_ARGS)
 
 #endif

@@ -5,8 +5,6 @@
  */
 #include "timer_store/cron_runs.h"
 
-#include <utility>
-
 #include "message/job_type.h"
 #include "message/redriven.h"
 #include "server/calls/json.h"
@@ -128,7 +126,7 @@ cron_header_field(const JsonbValue *header, const char *name)
 			? nullptr
 			: getKeyJsonValueFromContainer(header->val.binary.data, name, (int) strlen(name), nullptr);
 
-	return value != nullptr && value->type == jbvString ? Name{value->val.string.val, value->val.string.len} : Name{};
+	return json_string_of(value);
 }
 
 } // namespace

@@ -19,10 +19,9 @@ deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg, 
 	TimestampTz at;
 
 	if (PG_ARGISNULL(deliver_at_arg) == PG_ARGISNULL(delay_arg))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg(PG_ARGISNULL(delay_arg) ? "neither deliver_at nor delay is given"
-													   : "both deliver_at and delay are given"),
-						errhint("Specify either a time or an interval from now on.")));
+		raise_invalid(errmsg(PG_ARGISNULL(delay_arg) ? "neither deliver_at nor delay is given"
+													 : "both deliver_at and delay are given"),
+					  errhint("Specify either a time or an interval from now on."));
 	if (!PG_ARGISNULL(deliver_at_arg))
 		at = PG_GETARG_TIMESTAMPTZ(deliver_at_arg);
 	else
@@ -30,9 +29,8 @@ deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg, 
 		at = DatumGetTimestampTz(DirectFunctionCall2(timestamptz_pl_interval, TimestampTzGetDatum(now),
 													 IntervalPGetDatum(PG_GETARG_INTERVAL_P(delay_arg))));
 	if (TIMESTAMP_NOT_FINITE(at))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%s must be finite", PG_ARGISNULL(delay_arg) ? "deliver_at" : "delay"),
-						errhint("A time in the past is allowed; such a timer is delivered immediately.")));
+		raise_invalid(errmsg("%s must be finite", PG_ARGISNULL(delay_arg) ? "deliver_at" : "delay"),
+					  errhint("A time in the past is allowed; such a timer is delivered immediately."));
 	return at;
 }
 

@@ -47,20 +47,6 @@ is_held_by_fire(TupleTableSlot *slot)
 	return firing;
 }
 
-/* Wait for a running transaction that has inserted the row's name. */
-void
-wait_for_inserter(const KeyedTable *table, const KeyedRow *row)
-{
-	IndexScan scan;
-
-	index_scan_open_dirty(&scan, table->table, table->by_key);
-	if (index_scan_first(
-			&scan, {DatumGetUUIDP(row->values[0]), DatumGetTextPP(row->values[1]), DatumGetTextPP(row->values[2])}) &&
-		TransactionIdIsValid(scan.dirty.xmin))
-		wait_for_row_owner(&scan);
-	index_scan_close(&scan);
-}
-
 } // namespace
 
 void
@@ -127,15 +113,9 @@ keyed_row_copy(const KeyedTable *table, TupleTableSlot *slot, KeyedRow *row)
 bool
 keyed_row_find(const KeyedTable *table, const TimerName *name, Snapshot snapshot, KeyedRow *row)
 {
-	IndexScan scan;
-	bool found;
+	const auto copy = [&](TupleTableSlot *slot) { keyed_row_copy(table, slot, row); };
 
-	index_scan_open(&scan, table->table, table->by_key, snapshot);
-	found = index_scan_first(&scan, {name->tenant, name->queue, name->key});
-	if (found)
-		keyed_row_copy(table, scan.slot, row);
-	index_scan_close(&scan);
-	return found;
+	return find_row(table->table, table->by_key, {name->tenant, name->queue, name->key}, copy, snapshot);
 }
 
 TimerLock
@@ -180,7 +160,9 @@ keyed_row_insert(const KeyedTable *table, const KeyedRow *row)
 	Assert(!row->nulls[0] && !row->nulls[1] && !row->nulls[2]);
 	if (insert_row_unless_exists(table->table, table->columns, row->values, row->nulls))
 		return true;
-	wait_for_inserter(table, row);
+	(void) row_has_arrived(
+		table->table, table->by_key,
+		{DatumGetUUIDP(row->values[0]), DatumGetTextPP(row->values[1]), DatumGetTextPP(row->values[2])}, true);
 	return false;
 }
 

@@ -5,12 +5,11 @@
  */
 #include "timer_store/timer_rows.h"
 
-#include <string_view>
-
 #include "message/json_text.h"
 #include "queue/node.h"
 #include "queue/queues.h"
 #include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
 #include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "timer_store/timer_wakeup.h"
@@ -196,33 +195,30 @@ timers_delete_of_queue(const pg_uuid_t *tenant, Name queue, bool only_delayed, T
 	timer_table_open(&timers, RowExclusiveLock);
 	named_scan_start(&scan, &timers, snapshot, tenant, queue, first_timer_key);
 	while (index_scan_next(&scan))
-	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const TimerName name = {tenant, queue, keyed_row_key(scan.slot)};
-		ItemPointerData tid = scan.slot->tts_tid;
-		TimerRow row;
+		with_row_context(per_row, [&] {
+			const TimerName name = {tenant, queue, keyed_row_key(scan.slot)};
+			ItemPointerData tid = scan.slot->tts_tid;
+			TimerRow row;
 
-		if (!only_delayed || is_delayed(name.key, slot_datum(scan.slot, timer_col_message_id)))
-		{
-			timer_wakeup_note(slot_int8(scan.slot, timer_col_visible_at));
-			const int64 before = count;
-
-			if (delete_row_unless_changed(timers.table, &tid, snapshot))
-				count++;
-			/* changed meanwhile: a fired or cancelled timer is gone, a rescheduled one is found by its name */
-			else if (timer_lock(&timers, &name, &row, RowWait::everybody) == TimerLock::locked &&
-					 (!only_delayed || is_delayed(name.key, row.values[timer_col_message_id])))
+			if (!only_delayed || is_delayed(name.key, slot_datum(scan.slot, timer_col_message_id)))
 			{
-				timer_delete(&timers, &row);
-				count++;
+				timer_wakeup_note(slot_int8(scan.slot, timer_col_visible_at));
+				const int64 before = count;
+
+				if (delete_row_unless_changed(timers.table, &tid, snapshot))
+					count++;
+				/* changed meanwhile: a fired or cancelled timer is gone, a rescheduled one is found by its name */
+				else if (timer_lock(&timers, &name, &row, RowWait::everybody) == TimerLock::locked &&
+						 (!only_delayed || is_delayed(name.key, row.values[timer_col_message_id])))
+				{
+					timer_delete(&timers, &row);
+					count++;
+				}
+				if (count > before && !slot_attisnull(scan.slot, timer_col_headers + 1))
+					deleted(tenant, uuid_from_datum(slot_datum(scan.slot, timer_col_message_id)),
+							slot_datum(scan.slot, timer_col_headers));
 			}
-			if (count > before && !slot_attisnull(scan.slot, timer_col_headers + 1))
-				deleted(tenant, uuid_from_datum(slot_datum(scan.slot, timer_col_message_id)),
-						slot_datum(scan.slot, timer_col_headers));
-		}
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	}
+		});
 	index_scan_close(&scan);
 	timer_table_close(&timers);
 	UnregisterSnapshot(snapshot);

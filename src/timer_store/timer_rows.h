@@ -6,7 +6,6 @@
 
 #include "core/types.h"
 #include "server/pg.h"
-#include "server/tables/relations.h"
 #include "timer_store/keyed_rows.h"
 
 namespace queen

@@ -5,6 +5,7 @@
  */
 #include "timer_store/timer_rules.h"
 
+#include "server/memory/row_context.h"
 #include "timer_store/cron_runs.h"
 #include "timer_store/timer_wakeup.h"
 
@@ -51,7 +52,6 @@ int64
 rules_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 {
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen rule", ALLOCSET_DEFAULT_SIZES);
-	Snapshot snapshot = register_latest_snapshot();
 	TimerTable timers;
 	RuleTable rules;
 	IndexScan scan;
@@ -59,31 +59,27 @@ rules_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 
 	timer_table_open(&timers, RowExclusiveLock);
 	rule_table_open(&rules, RowExclusiveLock);
-	named_scan_start(&scan, &rules, snapshot, tenant, queue, {nullptr, 0});
+	named_scan_start(&scan, &rules, nullptr, tenant, queue, {nullptr, 0});
 	while (index_scan_next(&scan))
-	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const TimerName name = {tenant, queue, keyed_row_key(scan.slot)};
-		const TimerName occurrence = occurrence_name(&name);
-		RuleRow rule;
-		TimerRow timer;
+		with_row_context(per_row, [&] {
+			const TimerName name = {tenant, queue, keyed_row_key(scan.slot)};
+			const TimerName occurrence = occurrence_name(&name);
+			RuleRow rule;
+			TimerRow timer;
 
-		/* firing updates both rows, so delete their latest versions */
-		if (rule_lock(&rules, &name, &rule, RowWait::everybody) == TimerLock::locked)
-		{
-			if (timer_lock(&timers, &occurrence, &timer, RowWait::everybody) == TimerLock::locked)
-				timer_delete(&timers, &timer);
-			delete_row(rules.table, &rule.tid);
-			cron_runs_delete(name);
-			count++;
-		}
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	}
+			/* firing updates both rows, so delete their latest versions */
+			if (rule_lock(&rules, &name, &rule, RowWait::everybody) == TimerLock::locked)
+			{
+				if (timer_lock(&timers, &occurrence, &timer, RowWait::everybody) == TimerLock::locked)
+					timer_delete(&timers, &timer);
+				delete_row(rules.table, &rule.tid);
+				cron_runs_delete(name);
+				count++;
+			}
+		});
 	index_scan_close(&scan);
 	rule_table_close(&rules);
 	timer_table_close(&timers);
-	UnregisterSnapshot(snapshot);
 	MemoryContextDelete(per_row);
 	return count;
 }

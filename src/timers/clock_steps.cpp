@@ -5,6 +5,7 @@
  */
 #include "timers/clock_steps.h"
 
+#include "server/memory/row_context.h"
 #include "server/processes/agenda.h"
 #include "server/processes/clock_history.h"
 #include "timers/occurrences.h"
@@ -85,7 +86,6 @@ rules_follow_clock(TimerTable *timers)
 {
 	TimestampTz earliest = DT_NOEND;
 	MemoryContext per_row;
-	Snapshot snapshot;
 	RuleTable rules;
 	const bool is_first = clock_watch.offset == 0;
 	bool all = true;
@@ -106,25 +106,23 @@ rules_follow_clock(TimerTable *timers)
 	}
 	per_row = AllocSetContextCreate(CurrentMemoryContext, "queen rule", ALLOCSET_DEFAULT_SIZES);
 	rule_table_open(&rules, RowExclusiveLock);
-	snapshot = register_latest_snapshot();
-	table_each(Table::log_timer_rules, snapshot, [&](TupleTableSlot *slot) {
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		Recurrence recurrence;
-		TimestampTz next;
-		RuleRow rule;
+	table_each(Table::log_timer_rules, nullptr, [&](TupleTableSlot *slot) {
+		with_row_context(per_row, [&] {
+			Recurrence recurrence;
+			TimestampTz next;
+			RuleRow rule;
 
-		keyed_row_copy(&rules, slot, &rule);
-		if (is_stranded(&rule, GetCurrentTimestamp(), &recurrence, &next))
-		{
-			const TimerName name = {DatumGetUUIDP(rule.values[rule_col_tenant]),
-									stored_name(rule.values[rule_col_queue]), stored_name(rule.values[rule_col_key])};
+			keyed_row_copy(&rules, slot, &rule);
+			if (is_stranded(&rule, GetCurrentTimestamp(), &recurrence, &next))
+			{
+				const TimerName name = {DatumGetUUIDP(rule.values[rule_col_tenant]),
+										stored_name(rule.values[rule_col_queue]),
+										stored_name(rule.values[rule_col_key])};
 
-			all &= bring_forward(&rules, timers, &name, &earliest);
-		}
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
+				all &= bring_forward(&rules, timers, &name, &earliest);
+			}
+		});
 	});
-	UnregisterSnapshot(snapshot);
 	rule_table_close(&rules);
 	MemoryContextDelete(per_row);
 	due_at = all ? PG_INT64_MAX : monotonic_now() + locked_again;

@@ -11,7 +11,6 @@
 #include "server/calls/uuids.h"
 #include "server/memory/containers.h"
 #include "server/memory/kept_array.h"
-#include "server/memory/shared_memory.h"
 #include "server/sizes.h"
 #include "server/tables/relations.h"
 
@@ -130,25 +129,13 @@ lateness(const core::TimerCounts &counts, uint64 microseconds)
 	return null_if(counts.fired == 0, (double) Min(microseconds, counts.longest) / 1000.0);
 }
 
-bool
-counts_same_queue(const DueTimer &a, const DueTimer &b)
-{
-	return memcmp(&a.tenant, &b.tenant, UUID_LEN) == 0 && a.queue.size == b.queue.size &&
-		   memcmp(a.queue.data, b.queue.data, (Size) a.queue.size) == 0;
-}
-
 } // namespace
 
 const TransactionParticipant timer_counts_participant = {
 	.ended = ended, .sub_committed = kept_array_sub_committed<notes>, .sub_aborted = kept_array_sub_aborted<notes>};
 
-void
-timer_counts_init()
-{
-	static constinit SharedPart part = {"queen timer counts", 0, lay_out, attach_to<shared>, forget_database, measure};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart timer_counts_shared_part = {"queen timer counts", 0,		 lay_out, attach_to<shared>,
+													   forget_database,		 measure};
 
 void
 timer_counts_note(const DueTimer *timers, int count, TimerEnd end)
@@ -162,7 +149,7 @@ timer_counts_note(const DueTimer *timers, int count, TimerEnd end)
 		TimerEndNote *note;
 
 		last = first + 1;
-		while (last < count && counts_same_queue(timers[first], timers[last]))
+		while (last < count && same_queue(&timers[first], &timers[last]))
 			last++;
 		if (timers[first].queue.size > (int) core::max_queue_name)
 			continue;

@@ -5,6 +5,7 @@
 #ifndef QUEEN_TIMERS_COUNTS_H
 #define QUEEN_TIMERS_COUNTS_H
 
+#include "server/memory/shared_memory.h"
 #include "server/pg.h"
 #include "server/transactions/xact.h"
 #include "timers/due.h"
@@ -14,8 +15,7 @@ namespace queen
 
 extern const TransactionParticipant timer_counts_participant;
 
-/* Called once by _PG_init. */
-void timer_counts_init();
+extern const SharedPart timer_counts_shared_part;
 
 enum class TimerEnd
 {

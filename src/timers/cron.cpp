@@ -6,13 +6,13 @@
  */
 #include "log/push/push_message.h"
 #include "message/entrance.h"
-#include "message/job_type.h"
 #include "message/printable.h"
 #include "queue/queues.h"
 #include "queue/quotas.h"
 #include "server/calls/dropped_functions.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
+#include "server/memory/row_context.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
 #include "timers/occurrences.h"
@@ -80,12 +80,11 @@ misfire_argument(FunctionCallInfo fcinfo, int argno)
 {
 	const char *misfire;
 
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("misfire");
+	require_argument(fcinfo, argno, "misfire");
 	misfire = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 	if (strcmp(misfire, "once") != 0 && strcmp(misfire, "skip") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid misfire \"%s\"", excerpt(misfire)),
-						errhint("Valid values are once (one message for all missed occurrences) and skip (none).")));
+		raise_invalid(errmsg("invalid misfire \"%s\"", excerpt(misfire)),
+					  errhint("Valid values are once (one message for all missed occurrences) and skip (none)."));
 	return PG_GETARG_TEXT_PP(argno);
 }
 
@@ -97,8 +96,7 @@ content_arguments(FunctionCallInfo fcinfo, RuleRow *row)
 	if (PG_ARGISNULL(3) && !raw)
 		raise_null_argument("message or payload");
 	if (!PG_ARGISNULL(3) && raw)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("both message and payload are given"),
-						errhint("Specify either JSON or bytes.")));
+		raise_invalid(errmsg("both message and payload are given"), errhint("Specify either JSON or bytes."));
 	keyed_row_put(row, raw ? rule_col_payload : rule_col_message,
 				  PointerGetDatum(PG_GETARG_VARLENA_P(raw ? payload_arg : 3)));
 }
@@ -123,8 +121,7 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	QueueRow queue;
 
 	keyed_row_begin(name, row);
-	if (PG_ARGISNULL(2))
-		raise_null_argument("cron");
+	require_argument(fcinfo, 2, "cron");
 	content_arguments(fcinfo, row);
 	timezone = name_argument(fcinfo, 4, "timezone");
 	keyed_row_put(row, rule_col_misfire, PointerGetDatum(misfire_argument(fcinfo, 5)));
@@ -326,11 +323,10 @@ SQL_FUNCTION(queen_schedule_cron)
 	name = timer_name_arguments(fcinfo, Right::producer);
 	rule_arguments(fcinfo, &name, now, &row, &recurrence);
 	if (!recurrence_next(&recurrence, now, &first))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("cron rule \"%s\" never matches", TextDatumGetCString(row.values[rule_col_cron])),
-				 errdetail("Time zone %s has no such time within 50 years.", pg_get_timezone_name(recurrence.zone)),
-				 errhint("queen.schedule() delivers a message once.")));
+		raise_invalid(
+			errmsg("cron rule \"%s\" never matches", TextDatumGetCString(row.values[rule_col_cron])),
+			errdetail("Time zone %s has no such time within 50 years.", pg_get_timezone_name(recurrence.zone)),
+			errhint("queen.schedule() delivers a message once."));
 	check_size(&row, first);
 	reserve_queue(name.tenant, name.queue, QueueKind::log,
 				  is_default_partition(stored_name(row.values[rule_col_partition])));
@@ -398,24 +394,21 @@ SQL_FUNCTION(queen_list_crons)
 	snapshot = register_latest_snapshot();
 	named_scan_start(&scan, &rules, snapshot, setting_tenant(), queue, after);
 	while (left > 0 && index_scan_next(&scan))
-	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const TimerName name = {setting_tenant(), queue, keyed_row_key(scan.slot)};
-		const TimerName occurrence = occurrence_name(&name);
-		RuleRow rule;
-		TimerRow timer;
+		with_row_context(per_row, [&] {
+			const TimerName name = {setting_tenant(), queue, keyed_row_key(scan.slot)};
+			const TimerName occurrence = occurrence_name(&name);
+			RuleRow rule;
+			TimerRow timer;
 
-		if (after.data == nullptr || name_order(name.key, after) != 0)
-		{
-			keyed_row_copy(&rules, scan.slot, &rule);
-			if (!keyed_row_find(&timers, &occurrence, snapshot, &timer))
-				keyed_row_begin(&occurrence, &timer);
-			put_rule(fcinfo, &rule, &timer);
-			left--;
-		}
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	}
+			if (after.data == nullptr || name_order(name.key, after) != 0)
+			{
+				keyed_row_copy(&rules, scan.slot, &rule);
+				if (!keyed_row_find(&timers, &occurrence, snapshot, &timer))
+					keyed_row_begin(&occurrence, &timer);
+				put_rule(fcinfo, &rule, &timer);
+				left--;
+			}
+		});
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
 	rule_table_close(&rules);

@@ -5,8 +5,6 @@
  */
 #include "timers/due.h"
 
-#include <algorithm>
-
 #include "server/clock.h"
 #include "server/memory/containers.h"
 #include "server/tables/damage.h"
@@ -502,8 +500,6 @@ reset_known(Oid table)
 
 } // namespace
 
-extern "C"
-{
 /* Never raises. */
 static void
 due_ended(bool committed)
@@ -511,7 +507,6 @@ due_ended(bool committed)
 	rules_follow_clock_ended(committed);
 	known_timers.in_doubt |= known_timers.taking && !committed;
 	known_timers.taking = false;
-}
 }
 
 int

@@ -6,13 +6,10 @@
  */
 #include "timers/fire.h"
 
-#include <algorithm>
-
 #include "log/catalog/groups.h"
 #include "log/push/flush.h"
 #include "log/push/push_buffer.h"
 #include "queue/queues.h"
-#include "server/calls/uuids.h"
 #include "server/clock.h"
 #include "server/memory/containers.h"
 #include "server/processes/agenda.h"
@@ -113,13 +110,10 @@ note_taken(const DueTimer *timer)
 void
 count_guessed(Delivery *delivery)
 {
-	QueueTable queues;
 	int groups;
 
 	(void) group_list(delivery->queue.queue_id, nullptr, &groups);
-	queue_table_open(&queues, RowExclusiveLock);
-	queue_set_guessed_messages(&queues, &delivery->queue, groups > 0 ? -1 : delivery->guessed);
-	queue_table_close(&queues);
+	queue_set_guessed_messages(&delivery->queue, groups > 0 ? -1 : delivery->guessed);
 }
 
 void
@@ -143,12 +137,8 @@ enter_queue(Delivery *delivery, const DueTimer *timer)
 
 	bool exists = queue_find(&timer->tenant, timer->queue, &delivery->queue);
 
-	if (QueueTable queues; exists && queue_guessed_messages(&delivery->queue) >= 0)
-	{
-		queue_table_open(&queues, RowExclusiveLock);
-		exists = queue_lock_briefly(&queues, &timer->tenant, timer->queue, &delivery->queue);
-		queue_table_close(&queues);
-	}
+	if (exists && queue_guessed_messages(&delivery->queue) >= 0)
+		exists = queue_lock_briefly(&timer->tenant, timer->queue, &delivery->queue);
 	delivery->kind = exists ? delivery->queue.kind : timer_queue(timer).kind;
 	delivery->guessed = exists ? queue_guessed_messages(&delivery->queue) : -1;
 	if (delivery->kind == QueueKind::work)
@@ -451,13 +441,10 @@ void
 create_queue(Firing *firing, TimerSpan one)
 {
 	const QueueKind kind = is_meant_for_work(firing, one.timers) ? QueueKind::work : QueueKind::log;
-	QueueTable queues;
 	QueueRow queue;
 
-	queue_table_open(&queues, RowExclusiveLock);
-	queue_ensure(&queues, &one.timers->tenant, one.timers->queue, setting_auto_create, &queue, kind,
+	queue_ensure(&one.timers->tenant, one.timers->queue, setting_auto_create, &queue, kind,
 				 kind == QueueKind::log && is_default_partition(one.timers->partition));
-	queue_table_close(&queues);
 }
 
 /* A queue that could not be created. */
@@ -498,7 +485,6 @@ create_queues(Firing *firing, TimestampTz overdue)
 	DueTimer **wanted = (DueTimer **) palloc(sizeof(DueTimer *) * (Size) firing->batch.count);
 	int count = 0;
 	LocalArray<MissingQueue> missing = {};
-	QueueTable queues;
 	QueueRow queue;
 
 	firing->batch.each_run(same_queue, [&](TimerSpan run) {
@@ -507,14 +493,13 @@ create_queues(Firing *firing, TimestampTz overdue)
 	});
 	std::sort(wanted, wanted + count,
 			  [](const DueTimer *left, const DueTimer *right) { return due_queue_order(left, right) < 0; });
-	queue_table_open(&queues, AccessShareLock);
 	for (int i = 0; i < count; i++)
 	{
 		const core::Micros began = monotonic_now();
 		DueTimer *timer = wanted[i];
 		const ErrorData *error;
 
-		if ((i > 0 && same_queue(wanted[i - 1], timer)) || queue_find(&queues, &timer->tenant, timer->queue, &queue))
+		if ((i > 0 && same_queue(wanted[i - 1], timer)) || queue_find(&timer->tenant, timer->queue, &queue))
 			continue;
 		if (firing->lost >= max_lost)
 		{
@@ -533,7 +518,6 @@ create_queues(Firing *firing, TimestampTz overdue)
 			missing.append({*timer, error});
 		}
 	}
-	queue_table_close(&queues);
 	fail_missing(firing, missing);
 }
 

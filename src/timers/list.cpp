@@ -112,12 +112,9 @@ SQL_FUNCTION(queen_next_timer)
 	TimestampTz at = DT_NOEND;
 
 	read_timers([&](const TimerTable *timers, Snapshot snapshot) {
-		IndexScan scan;
+		const auto read = [&](TupleTableSlot *slot) { at = slot_int8(slot, timer_col_visible_at); };
 
-		index_scan_open(&scan, timers->table, timers->by_queue, snapshot);
-		if (index_scan_first(&scan, {setting_tenant(), queue}))
-			at = slot_int8(scan.slot, timer_col_visible_at);
-		index_scan_close(&scan);
+		(void) find_row(timers->table, timers->by_queue, {setting_tenant(), queue}, read, snapshot);
 	});
 	if (at == DT_NOEND)
 		PG_RETURN_NULL();

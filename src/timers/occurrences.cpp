@@ -143,9 +143,8 @@ rule_name_of(const RuleRow *rule)
 void
 raise_unreadable_rule()
 {
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("could not read the cron rule"),
-					errhint("The server may not know its time zone. queen.declare_cron() replaces the rule.")));
-	pg_unreachable();
+	raise_invalid(errmsg("could not read the cron rule"),
+				  errhint("The server may not know its time zone. queen.declare_cron() replaces the rule."));
 }
 
 RuleState
@@ -187,8 +186,8 @@ occurrence_headers(const RuleRow *rule, TimestampTz at, TimestampTz next)
 	Jsonb *headers = rule->nulls[rule_col_headers] ? nullptr : DatumGetJsonbP(rule->values[rule_col_headers]);
 	const char *key = json_string(TextDatumGetCString(rule->values[rule_col_key]));
 
-	if (const int32 max_attempts = rule_options_of(rule).max_attempts; max_attempts != 0)
-		headers = jsonb_with(headers, max_attempts_header, psprintf("%d", max_attempts));
+	if (const int32 attempts = rule_options_of(rule).max_attempts; attempts != 0)
+		headers = jsonb_with(headers, max_attempts_header, psprintf("%d", attempts));
 	return jsonb_with(headers, cron_header,
 					  psprintf("{\"timer_key\": %s, \"at\": %s, \"next\": %s}", key, json_time(at),
 							   next == DT_NOEND ? "null" : json_time(next)));

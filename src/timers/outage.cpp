@@ -6,9 +6,9 @@
 #include "timers/outage.h"
 
 #include "server/calls/clipping.h"
+#include "server/calls/json.h"
 #include "server/memory/shared_cache.h"
 #include "server/tables/relations.h"
-#include "server/transactions/audit.h"
 #include "server/transactions/xact.h"
 
 namespace queen
@@ -40,7 +40,7 @@ log_recovery()
 
 	if (OidIsValid(watched) && noted_error[0] == '\0' && find(watched, &outage))
 		ereport(LOG, (errmsg("queen: timers of database %s are firing again after %lld failed attempts",
-							 audit_quote(get_database_name(MyDatabaseId)), (long long) outage.failures)));
+							 json_string(get_database_name(MyDatabaseId)), (long long) outage.failures)));
 }
 
 void
@@ -87,7 +87,7 @@ timer_outage_watch()
 		return;
 	(void) Outages::find({watched}, [](Outages::Entry &entry) { entry.value.is_logged = true; });
 	ereport(WARNING, (errmsg("queen: timers of database %s have been failing since %s",
-							 audit_quote(get_database_name(MyDatabaseId)), timestamptz_to_str(outage.since)),
+							 json_string(get_database_name(MyDatabaseId)), timestamptz_to_str(outage.since)),
 					  errdetail("The last error was: %s.", outage.error),
 					  errhint("They are kept, and fire once the cause has been corrected.")));
 }

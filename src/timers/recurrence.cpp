@@ -63,22 +63,20 @@ recurrence_arguments(const text *cron, Name timezone, TimestampTz anchor, Recurr
 	core::CronError error = {};
 
 	if (size > max_cron_bytes)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cron rule is too long"),
-				 errdetail("It has %d bytes.", size), errhint("Cron rules can have up to %d bytes.", max_cron_bytes)));
+		raise_invalid(errmsg("cron rule is too long"), errdetail("It has %d bytes.", size),
+					  errhint("Cron rules can have up to %d bytes.", max_cron_bytes));
 	if (!core::cron_parse({VARDATA_ANY(cron), VARSIZE_ANY_EXHDR(cron)}, recurrence->spec, error))
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid cron rule \"%s\"", text_to_cstring(cron)),
-			 error.reason == core::CronReason::never_matches
-				 ? errdetail("%s", core::cron_reason_text(error.reason))
-				 : errdetail("Byte %zu, %s: %s", error.position + 1, core::cron_field_name(error.field),
-							 core::cron_reason_text(error.reason)),
-			 errhint("For example \"30 2 * * *\" (each day at 2:30), \"*/5 * * * mon-fri\", @hourly, @every 90s.")));
+		raise_invalid(
+			errmsg("invalid cron rule \"%s\"", text_to_cstring(cron)),
+			error.reason == core::CronReason::never_matches
+				? errdetail("%s", core::cron_reason_text(error.reason))
+				: errdetail("Byte %zu, %s: %s", error.position + 1, core::cron_field_name(error.field),
+							core::cron_reason_text(error.reason)),
+			errhint("For example \"30 2 * * *\" (each day at 2:30), \"*/5 * * * mon-fri\", @hourly, @every 90s."));
 	recurrence->zone = may_be_named_zone(zone_name) ? pg_tzset(zone_name) : nullptr;
 	if (recurrence->zone == nullptr || !pg_tz_acceptable(recurrence->zone))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("time zone \"%s\" not recognized", zone_name),
-						errhint("The view pg_timezone_names lists the valid ones.")));
+		raise_invalid(errmsg("time zone \"%s\" not recognized", zone_name),
+					  errhint("The view pg_timezone_names lists the valid ones."));
 	recurrence->anchor = anchor;
 }
 

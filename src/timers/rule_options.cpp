@@ -37,9 +37,8 @@ skip_while_argument(FunctionCallInfo fcinfo, int argno)
 	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 
 	if (strcmp(given, "waiting") != 0 && strcmp(given, "unfinished") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("invalid value \"%s\" for skip_while", excerpt(given)),
-						errhint("Valid values are waiting and unfinished.")));
+		raise_invalid(errmsg("invalid value \"%s\" for skip_while", excerpt(given)),
+					  errhint("Valid values are waiting and unfinished."));
 	return given;
 }
 
@@ -47,13 +46,7 @@ skip_while_argument(FunctionCallInfo fcinfo, int argno)
 double
 number_of(Jsonb *options, Option option, int64 most)
 {
-	const JsonbValue *value = jsonb_member(options, fields[option].name);
-
-	if (value == nullptr || value->type != jbvNumeric)
-		return 0;
-
-	const double number =
-		DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric)));
+	const double number = json_float_of(jsonb_member(options, fields[option].name));
 
 	return number >= 1 && number <= (double) most ? number : 0;
 }
@@ -61,10 +54,7 @@ number_of(Jsonb *options, Option option, int64 most)
 bool
 has_word(Jsonb *options, Option option, const char *word)
 {
-	const JsonbValue *value = jsonb_member(options, fields[option].name);
-
-	return value != nullptr && value->type == jbvString &&
-		   strcmp(pnstrdup(value->val.string.val, (Size) value->val.string.len), word) == 0;
+	return name_view(jsonb_string(options, fields[option].name)) == word;
 }
 
 } // namespace
@@ -83,8 +73,8 @@ rule_options_argument(FunctionCallInfo fcinfo, int argno)
 	const auto store = [&](Option option, const char *json) { stored = jsonb_with(stored, fields[option].name, json); };
 
 	if (!JB_ROOT_IS_OBJECT(object))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("options must be a JSON object"),
-						errhint("For example: '{\"priority\": \"low\", \"skip_while\": \"waiting\"}'.")));
+		raise_invalid(errmsg("options must be a JSON object"),
+					  errhint("For example: '{\"priority\": \"low\", \"skip_while\": \"waiting\"}'."));
 	InitFunctionCallInfoData(*given, nullptr, option_count, InvalidOid, nullptr, nullptr);
 	json_fields_read(&object->root, fields, given->args, "option");
 	if (has(opt_priority))
@@ -122,12 +112,9 @@ rule_options_of(const RuleRow *rule)
 		options.skip_while = SkipWhile::waiting;
 	if (has_word(stored, opt_skip_while, "unfinished"))
 		options.skip_while = SkipWhile::unfinished;
-	if (const JsonbValue *key = jsonb_member(stored, fields[opt_dedup_key].name);
-		key != nullptr && key->type == jbvString)
-		options.dedup_hash = dedup_hash_of({key->val.string.val, key->val.string.len});
-	if (const JsonbValue *type = jsonb_member(stored, fields[opt_type].name);
-		type != nullptr && type->type == jbvString)
-		options.type = {type->val.string.val, type->val.string.len};
+	if (const Name key = jsonb_string(stored, fields[opt_dedup_key].name); key.data != nullptr)
+		options.dedup_hash = dedup_hash_of(key);
+	options.type = jsonb_string(stored, fields[opt_type].name);
 	return options;
 }
 

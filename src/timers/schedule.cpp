@@ -8,6 +8,7 @@
 #include "queue/quotas.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
 #include "server/tables/disk_reserve.h"
@@ -38,14 +39,12 @@ mode_argument(FunctionCallInfo fcinfo, int argno)
 {
 	const char *mode;
 
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("mode");
+	require_argument(fcinfo, argno, "mode");
 	mode = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 	if (strcmp(mode, "replace") == 0)
 		return Mode::replace;
 	if (strcmp(mode, "keep") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid mode \"%s\"", excerpt(mode)),
-						errhint("Valid values are replace and keep.")));
+		raise_invalid(errmsg("invalid mode \"%s\"", excerpt(mode)), errhint("Valid values are replace and keep."));
 	return Mode::keep;
 }
 
@@ -60,9 +59,8 @@ work_arguments(FunctionCallInfo fcinfo, int priority_arg, int ttl_arg, int key_a
 	if (!PG_ARGISNULL(priority_arg) || message->ttl != 0 || has_argument(fcinfo, key_arg))
 		message->priority = PG_ARGISNULL(priority_arg) ? priority_medium : priority_argument(fcinfo, priority_arg);
 	if (message->priority != 0 && partitioned)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("partition cannot be combined with priority, ttl, or key"),
-						errhint("Work queues have priorities, log queues have partitions.")));
+		raise_invalid(errmsg("partition cannot be combined with priority, ttl, or key"),
+					  errhint("Work queues have priorities, log queues have partitions."));
 	if (queue != nullptr)
 	{
 		if (message->priority != 0)
@@ -265,7 +263,6 @@ SQL_FUNCTION(queen_cancel)
 SQL_FUNCTION(queen_cancel_prefix)
 {
 	MemoryContext per_row;
-	Snapshot snapshot;
 	TimerTable timers;
 	IndexScan scan;
 	QueueRow queue_row;
@@ -281,25 +278,20 @@ SQL_FUNCTION(queen_cancel_prefix)
 
 	per_row = AllocSetContextCreate(CurrentMemoryContext, "queen timer", ALLOCSET_DEFAULT_SIZES);
 	timer_table_open(&timers, RowExclusiveLock);
-	snapshot = register_latest_snapshot();
-	prefix_scan_start(&scan, &timers, snapshot, setting_tenant(), queue, prefix);
+	prefix_scan_start(&scan, &timers, nullptr, setting_tenant(), queue, prefix);
 	while (index_scan_next(&scan))
-	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const TimerName found = {setting_tenant(), queue, keyed_row_key(scan.slot)};
-		TimerRow row;
+		with_row_context(per_row, [&] {
+			const TimerName found = {setting_tenant(), queue, keyed_row_key(scan.slot)};
+			TimerRow row;
 
-		/* skip a timer that is being fired; one that was rescheduled meanwhile is still cancelled */
-		if (timer_lock(&timers, &found, &row) == TimerLock::locked)
-		{
-			cancel(&timers, &row, exists ? &queue_row : nullptr);
-			count++;
-		}
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	}
+			/* skip a timer that is being fired; one that was rescheduled meanwhile is still cancelled */
+			if (timer_lock(&timers, &found, &row) == TimerLock::locked)
+			{
+				cancel(&timers, &row, exists ? &queue_row : nullptr);
+				count++;
+			}
+		});
 	index_scan_close(&scan);
-	UnregisterSnapshot(snapshot);
 	timer_table_close(&timers);
 	MemoryContextDelete(per_row);
 	/* a single one is routine, like queen.cancel */

@@ -3,7 +3,6 @@
  *
  * Raises. Locks: only tables, to read. Runs in backends, also on a standby.
  */
-#include <algorithm>
 
 #include "admin/declarations.h"
 #include "admin/key_limits.h"
@@ -144,10 +143,12 @@ queue_line(const Export *out)
 		line.set(queue_line_library_defaults, JsonbPGetDatum(defaults));
 	line.set(queue_line_paused, BoolGetDatum(queue->paused));
 	if (queue->kind == QueueKind::log)
-		(void) look_up(out, Table::log_starts, {start_col_partition_id + 1}, {log_start_of_new(queue->log_id)},
-					   [&](TupleTableSlot *slot) {
-						   line.set(queue_line_first_offset, Int64GetDatum(slot_int8(slot, start_col_log_start)));
-					   });
+		(void) find_row(
+			Table::log_starts, {start_col_partition_id + 1}, AccessShareLock, {log_start_of_new(queue->log_id)},
+			[&](TupleTableSlot *slot) {
+				line.set(queue_line_first_offset, Int64GetDatum(slot_int8(slot, start_col_log_start)));
+			},
+			out->snapshot);
 	return line;
 }
 
@@ -423,11 +424,12 @@ cron_line(const Export *out, TupleTableSlot *slot)
 	rule_table_close(&rules);
 	std::copy_n(rule.values, rule_cols, line.values);
 	std::copy_n(rule.nulls, rule_cols, line.nulls);
-	(void) look_up(out, Table::log_timers, {1, 2, 3}, {name.tenant, name.queue, occurrence_name(&name).key},
-				   [&](TupleTableSlot *timer) {
-					   line.set(cron_line_next_id,
-								uuid_to_datum(uuid_from_datum(slot_datum(timer, timer_col_message_id))));
-				   });
+	(void) find_row(
+		Table::log_timers, {1, 2, 3}, AccessShareLock, {name.tenant, name.queue, occurrence_name(&name).key},
+		[&](TupleTableSlot *timer) {
+			line.set(cron_line_next_id, uuid_to_datum(uuid_from_datum(slot_datum(timer, timer_col_message_id))));
+		},
+		out->snapshot);
 	return line;
 }
 

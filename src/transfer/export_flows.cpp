@@ -57,11 +57,10 @@ check_link(FlowExport *flows, const JobLink &link)
 	const char *queue = job_finder_queue_name(finder, link.job.queue_id);
 	const char *need = link_need_in_words(link, job_finder_queue_name(finder, link.need.queue_id));
 
-	ereport(ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("cannot export queue \"%s\" while a flow links it with another queue", flows->source->queue.name),
-			 errdetail("Job %s of queue \"%s\" needs %s.", uuid_text(link.job.id), queue, need),
-			 errhint("Let such flows finish, or cancel them. To copy all queues with their flows, use pg_dump.")));
+	raise_wrong_state(
+		errmsg("cannot export queue \"%s\" while a flow links it with another queue", flows->source->queue.name),
+		errdetail("Job %s of queue \"%s\" needs %s.", uuid_text(link.job.id), queue, need),
+		errhint("Let such flows finish, or cancel them. To copy all queues with their flows, use pg_dump."));
 }
 
 void

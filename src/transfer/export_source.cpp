@@ -52,8 +52,9 @@ find_queue(ExportSource *source, Name name)
 	const DeadChoice letters = {.queue_id = dead_of_no_queue, .tenant = tenant, .queue = name};
 	QueueRow *queue = &source->queue;
 
-	source->exists = look_up(source, Table::queues, {queue_col_tenant + 1, queue_col_name + 1}, {tenant, name},
-							 [&](TupleTableSlot *slot) { queue_row_from_slot(slot, queue); });
+	source->exists = find_row(
+		Table::queues, {queue_col_tenant + 1, queue_col_name + 1}, AccessShareLock, {tenant, name},
+		[&](TupleTableSlot *slot) { queue_row_from_slot(slot, queue); }, source->snapshot);
 	if (source->exists)
 		return;
 	*queue = {.kind = QueueKind::log};
@@ -63,7 +64,7 @@ find_queue(ExportSource *source, Name name)
 	const bool has_letters = dead_letters_any(&letters, &queue->kind);
 
 	if (!find_kind_of_timers(source, name) && !has_letters &&
-		!look_up(source, Table::log_timer_rules, {1, 2, 3}, {tenant, name}, [](TupleTableSlot *) {}))
+		!table_has_row(Table::log_timer_rules, {1, 2, 3}, {tenant, name}, source->snapshot))
 		raise_queue_not_found(name);
 }
 

@@ -23,23 +23,6 @@ void export_source_open(ExportSource *source, Name name);
 /* Call before the last line. Raises 40001 if the scans may have missed rows. */
 void export_source_check(const ExportSource *source);
 
-/* Call read(slot) if the snapshot sees a row with these keys. */
-template <typename Read>
-bool
-look_up(const ExportSource *source, Table table, std::initializer_list<AttrNumber> key, IndexKeys keys, Read read)
-{
-	IndexScan scan;
-
-	index_scan_open(&scan, table, key, AccessShareLock, source->snapshot);
-
-	const bool found = index_scan_first(&scan, keys);
-
-	if (found)
-		read(scan.slot);
-	index_scan_close(&scan);
-	return found;
-}
-
 } // namespace queen
 
 #endif

@@ -6,8 +6,6 @@
  */
 #include "transfer/import.h"
 
-#include <algorithm>
-
 #include "admin/declarations.h"
 #include "core/key_hash.h"
 #include "log/segments/partition_lock.h"
@@ -65,19 +63,6 @@ current_import()
 }
 
 bool
-has_row(Table table, std::initializer_list<AttrNumber> key, IndexKeys keys, bool unique = true)
-{
-	IndexScan scan;
-
-	index_scan_open(&scan, table, key, AccessShareLock, nullptr, unique);
-
-	const bool found = index_scan_first(&scan, keys);
-
-	index_scan_close(&scan);
-	return found;
-}
-
-bool
 has_jobs(const QueueRow *queue)
 {
 	MessageTable jobs;
@@ -87,13 +72,9 @@ has_jobs(const QueueRow *queue)
 	message_table_open(&jobs, AccessShareLock);
 	for (MarkedIndex index : {MarkedIndex::ready, MarkedIndex::in_flight})
 	{
-		Snapshot snapshot = register_latest_snapshot();
-
-		message_scan_open(&scan, &jobs, index, snapshot);
-		index_scan_start(&scan, {queue->log_id});
-		found = found || index_scan_next(&scan);
+		message_scan_open(&scan, &jobs, index, nullptr);
+		found = found || index_scan_first(&scan, {queue->log_id});
 		index_scan_close(&scan);
-		UnregisterSnapshot(snapshot);
 	}
 	message_table_close(&jobs);
 	finished_open_by_time(&scan, nullptr);
@@ -111,11 +92,11 @@ content_of(const QueueRow *queue)
 
 	if (queue->kind == QueueKind::work && has_jobs(queue))
 		return "jobs";
-	if (has_row(Table::log_partitions, {2, 3}, {queue->log_id}))
+	if (table_has_row(Table::log_partitions, {2, 3}, {queue->log_id}))
 		return "partitions";
-	if (has_row(Table::log_timer_rules, {1, 2, 3}, {&queue->tenant, name}))
+	if (table_has_row(Table::log_timer_rules, {1, 2, 3}, {&queue->tenant, name}))
 		return "cron rules";
-	if (has_row(Table::log_timers, {1, 2, 3}, {&queue->tenant, name}))
+	if (table_has_row(Table::log_timers, {1, 2, 3}, {&queue->tenant, name}))
 		return "timers";
 	return dead_letters_any(&letters, nullptr) ? "dead letters" : nullptr;
 }
@@ -174,8 +155,7 @@ open_tables(Import *in)
 	MemoryContext caller = MemoryContextSwitchTo(in->context);
 
 	if (!queue_find_by_id(in->state->queue_id, &in->queue) || in->queue.log_id != in->state->log_id)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("the queue was dropped or purged during its import")));
+		raise_wrong_state(errmsg("the queue was dropped or purged during its import"));
 	if (in->queue.kind == QueueKind::log)
 		import_log_open(in);
 	else
@@ -200,22 +180,19 @@ begin(Import *in, const ImportArguments *arguments, const Line *line)
 {
 	const QueueKind kind = line_word(line, queue_line_kind, kind_words) == 0 ? QueueKind::log : QueueKind::work;
 	ImportState *state = in->state;
-	QueueTable queues;
 	QueueRow queue;
 
-	queue_table_open(&queues, RowExclusiveLock);
 	do
-		queue_ensure(&queues, setting_tenant(), arguments->queue, true, &queue, kind);
-	while (!queue_lock(&queues, setting_tenant(), arguments->queue, &queue));
+		queue_ensure(setting_tenant(), arguments->queue, true, &queue, kind);
+	while (!queue_lock(setting_tenant(), arguments->queue, &queue));
 	queue_check_kind(&queue, kind, "Import under another name.");
 	remember_import(&queue, uuid_text(DatumGetUUIDP(line->values[queue_line_export_id])));
 
 	const char *content = content_of(&queue);
 
 	if (content != nullptr && !arguments->append)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("queue \"%s\" already has %s", queue.name, content),
-						errhint("Import under another name, or add to the queue with the option append.")));
+		raise_wrong_state(errmsg("queue \"%s\" already has %s", queue.name, content),
+						  errhint("Import under another name, or add to the queue with the option append."));
 	state->adds = content != nullptr;
 	import_settings(&queue, line, state->adds);
 	if (arguments->new_ids || is_copy(&queue, line))
@@ -223,8 +200,7 @@ begin(Import *in, const ImportArguments *arguments, const Line *line)
 	state->began = GetCurrentTimestamp();
 	state->queue_id = queue.queue_id;
 	state->log_id = queue.log_id;
-	queue_write_options(&queues, &queue);
-	queue_table_close(&queues);
+	queue_write_options(&queue);
 	open_tables(in);
 	import_flows_begin(in);
 	if (kind == QueueKind::log)
@@ -240,9 +216,9 @@ check_counts(const ImportState *state, const Line *line)
 	Jsonb *found = line_counts_jsonb(&state->counts);
 
 	if (compareJsonbContainers(&promised->root, &found->root) != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("the counts do not match the lines before"),
-						errdetail("The export has %s.", JsonbToCString(nullptr, &found->root, 0)),
-						errhint("Lines were lost or added. If that was intended, correct the counts.")));
+		raise_invalid(errmsg("the counts do not match the lines before"),
+					  errdetail("The export has %s.", JsonbToCString(nullptr, &found->root, 0)),
+					  errhint("Lines were lost or added. If that was intended, correct the counts."));
 }
 
 void
@@ -395,8 +371,7 @@ report_changes(const Import *in)
 bool
 flag_argument(FunctionCallInfo fcinfo, int argno, const char *what)
 {
-	if (PG_ARGISNULL(argno))
-		raise_null_argument(what);
+	require_argument(fcinfo, argno, what);
 	return PG_GETARG_BOOL(argno);
 }
 
@@ -404,9 +379,8 @@ void
 check_ended()
 {
 	if (current != nullptr && current->queue_id != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("line %lld: the export ends without its last line", (long long) current->line_number),
-						errhint("Pass all lines in one transaction. The file may be truncated.")));
+		raise_invalid(errmsg("line %lld: the export ends without its last line", (long long) current->line_number),
+					  errhint("Pass all lines in one transaction. The file may be truncated."));
 }
 
 } // namespace
@@ -423,8 +397,7 @@ SQL_FUNCTION(queen_import_queue)
 	const ImportArguments arguments = {entrance.name, flag_argument(fcinfo, 2, "append"),
 									   flag_argument(fcinfo, 3, "new_ids")};
 
-	if (PG_ARGISNULL(1))
-		raise_null_argument("lines");
+	require_argument(fcinfo, 1, "lines");
 	if (is_node())
 		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED), errmsg("cannot import into a node of a cluster"),
 						errhint("Import before the database becomes a node.")));
@@ -444,8 +417,7 @@ SQL_FUNCTION(queen_import_queue)
 		/* the right was checked for the argument */
 		if (strcmp(in->queue.name, name_to_cstring(arguments.queue)) != 0 ||
 			memcmp(&in->queue.tenant, setting_tenant(), UUID_LEN) != 0)
-			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-							errmsg("the import of another queue has not ended")));
+			raise_wrong_state(errmsg("the import of another queue has not ended"));
 	}
 	amend_errors(
 		[&] {

@@ -3,7 +3,6 @@
  *
  * Raises. Locks, to the end of the transaction: the names of new groups, and the rows of changed ones. Runs in backends.
  */
-#include <algorithm>
 
 #include "log/segments/positions.h"
 #include "log/segments/replay.h"

@@ -3,7 +3,6 @@
  *
  * Raises. Locks, to the end of the transaction: the names of new partitions. Runs in backends.
  */
-#include "hotlist/xact_notes.h"
 #include "log/catalog/push_feed.h"
 #include "log/push/dedup.h"
 #include "log/push/push_message.h"
@@ -17,6 +16,7 @@
 #include "queue/event_counts.h"
 #include "queue/notify.h"
 #include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
 #include "transfer/import.h"
 
 namespace queen
@@ -34,27 +34,26 @@ write_segment(Import *in)
 	if (segment->count == 0)
 		return;
 
-	MemoryContext caller = MemoryContextSwitchTo(segment->context);
-	const int64 partition_id = in->state->partition.id;
-	const Oid install_id = RelationGetRelid(in->segments.table);
-	SegmentRow row;
+	with_row_context(segment->context, [&] {
+		const int64 partition_id = in->state->partition.id;
+		const Oid install_id = RelationGetRelid(in->segments.table);
+		SegmentRow row;
 
-	row.values[segment_col_partition_id] = Int64GetDatum(partition_id);
-	row.values[segment_col_base_offset] = Int64GetDatum(segment->base);
-	row.values[segment_col_end_offset] = Int64GetDatum(segment->base + segment->count - 1);
-	row.values[segment_col_created_at] = TimestampTzGetDatum(segment->created_at);
-	row.values[segment_col_blob] = segment_blob({segment->frames, segment->count}, queue->options.compression);
-	pushed_partitions_reserve();
-	table_writer_insert(&in->segments, row.values, row.nulls);
-	/* the feed is in the order of time, so it gets the present; its readers learn that it does not tell all */
-	pushed_partitions_note(install_id, queue->queue_id, partition_id, segment->count, GetCurrentTimestamp(),
-						   queue->options.notify ? queue_channel(&queue->tenant, queue->name, (int) strlen(queue->name))
-												 : 0);
-	push_feed_note_unlisted();
-	event_note_log(install_id, queue->queue_id, Event::added, segment->count);
-	event_note_log(install_id, queue->queue_id, Event::bytes, segment->content);
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(segment->context);
+		row.values[segment_col_partition_id] = Int64GetDatum(partition_id);
+		row.values[segment_col_base_offset] = Int64GetDatum(segment->base);
+		row.values[segment_col_end_offset] = Int64GetDatum(segment->base + segment->count - 1);
+		row.values[segment_col_created_at] = TimestampTzGetDatum(segment->created_at);
+		row.values[segment_col_blob] = segment_blob({segment->frames, segment->count}, queue->options.compression);
+		pushed_partitions_reserve();
+		table_writer_insert(&in->segments, row.values, row.nulls);
+		/* the feed is in the order of time, so it gets the present; its readers learn that it does not tell all */
+		pushed_partitions_note(
+			install_id, queue->queue_id, partition_id, segment->count, GetCurrentTimestamp(),
+			queue->options.notify ? queue_channel(&queue->tenant, queue->name, (int) strlen(queue->name)) : 0);
+		push_feed_note_unlisted();
+		event_note_log(install_id, queue->queue_id, Event::added, segment->count);
+		event_note_log(install_id, queue->queue_id, Event::bytes, segment->content);
+	});
 	segment->count = 0;
 	segment->raw = segment->content = 0;
 }
@@ -208,9 +207,8 @@ import_partition(Import *in, const Line *line)
 		partition_ensure(&in->partitions, &in->queue.tenant, in->queue.log_id, line->name(partition_line_name), &row);
 
 	if (!is_new && !in->state->adds)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("partition \"%s\" already exists", row.name),
-				 errdetail("It is in the export twice, or a producer has just created it.")));
+		raise_wrong_state(errmsg("partition \"%s\" already exists", row.name),
+						  errdetail("It is in the export twice, or a producer has just created it."));
 	*partition = {
 		.id = row.partition_id, .is_new = is_new, .next_offset = start.offset, .newest_at = start.last_created_at};
 	strlcpy(partition->name, row.name, sizeof(partition->name));

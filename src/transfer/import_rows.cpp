@@ -3,7 +3,6 @@
  *
  * Raises. Locks: the rows that it writes. Runs in backends.
  */
-#include <algorithm>
 
 #include "core/uuid7.h"
 #include "message/dead_letters.h"
@@ -317,7 +316,6 @@ raise_already_there(const Import *in, const core::Uuid &id)
 	ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
 					errmsg("queue \"%s\" already has message %s", in->queue.name, uuid_text(id)),
 					errdetail("It is in the export twice, or came with an earlier import.")));
-	pg_unreachable();
 }
 
 /* The snapshot is dirty, so that two imports of one file see each other. */

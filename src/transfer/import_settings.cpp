@@ -3,7 +3,6 @@
  *
  * Raises. The caller has locked the queue's row. Runs in backends.
  */
-#include <algorithm>
 
 #include "admin/declarations.h"
 #include "admin/key_limits.h"

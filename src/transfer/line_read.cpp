@@ -6,11 +6,8 @@
  *
  * Raises. No locks. Runs in backends.
  */
-#include <algorithm>
-#include <string_view>
 
 #include "core/uuid7.h"
-#include "message/arguments.h"
 #include "message/json_text.h"
 #include "message/printable.h"
 #include "queue/priorities.h"
@@ -382,9 +379,7 @@ line_word(const Line *line, int column, std::span<const char *const> words)
 void
 raise_bad_line(const char *message, const char *hint)
 {
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg_internal("%s", message),
-					hint != nullptr ? errhint("%s", hint) : 0));
-	pg_unreachable();
+	raise_invalid(errmsg_internal("%s", message), hint != nullptr ? errhint("%s", hint) : 0);
 }
 
 } // namespace queen

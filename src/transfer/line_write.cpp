@@ -3,8 +3,6 @@
  *
  * Raises. No locks. Runs in backends, also on a standby.
  */
-#include <algorithm>
-#include <string_view>
 
 #include "message/printable.h"
 #include "queue/priorities.h"

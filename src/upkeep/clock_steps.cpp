@@ -261,10 +261,7 @@ follow_groups(Pass *pass)
 	LocalHash<GroupRow> groups;
 
 	groups.create("queen groups");
-	groups_each(
-		pass->snapshot,
-		[](const GroupRow *group, void *all) { *((LocalHash<GroupRow> *) all)->enter(group->group_id) = *group; },
-		&groups);
+	groups_each(pass->snapshot, [&](const GroupRow *group) { *groups.enter(group->group_id) = *group; });
 	groups.each([&](const GroupRow *group) { follow_start(pass, group); });
 	table_each(Table::log_cursors, pass->snapshot, [&](TupleTableSlot *slot) {
 		if (pass->changes < max_changes)

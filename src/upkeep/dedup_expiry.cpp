@@ -41,23 +41,11 @@ constexpr int max_unpacked = 50;
 void
 windows_open(Windows *windows)
 {
-	QueueTable queues;
-	IndexScan scan;
-
 	windows->of_log.create("queen windows of logs");
 	windows->of_partition.create("queen windows of partitions");
-	queue_table_open(&queues, AccessShareLock);
-	queue_scan_open(&scan, &queues, QueueIndex::by_id);
-	index_scan_start(&scan);
-	while (index_scan_next(&scan))
-	{
-		QueueRow row;
-
-		queue_row_from_slot(scan.slot, &row);
-		*windows->of_log.enter(row.log_id) = {row.log_id, row.log_id, row.options.dedup_window};
-	}
-	index_scan_close(&scan);
-	queue_table_close(&queues);
+	queues_each(nullptr, [&](const QueueRow *row) {
+		*windows->of_log.enter(row->log_id) = {row->log_id, row->log_id, row->options.dedup_window};
+	});
 	partition_table_open(&windows->partitions, AccessShareLock);
 }
 

@@ -6,7 +6,6 @@
  */
 #include "upkeep/dropped.h"
 
-#include "log/push/append.h"
 #include "log/push/dedup_memory.h"
 #include "log/segments/partition_lock.h"
 #include "server/processes/agenda.h"
@@ -60,17 +59,10 @@ insert_entry(int64 log_id, int64 partition_id, int64 queue_id, const QueueRow *o
 bool
 row_exists(Table which, std::initializer_list<AttrNumber> columns, int64 key)
 {
-	Relation table = open_table(which, AccessShareLock);
-	Relation index = open_index(table, columns, AccessShareLock, false);
-	IndexScan scan;
-	bool found;
+	SnapshotData dirty;
 
-	index_scan_open_dirty(&scan, table, index);
-	found = index_scan_first(&scan, {key});
-	index_scan_close(&scan);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
-	return found;
+	InitDirtySnapshot(dirty);
+	return table_has_row(which, columns, {key}, &dirty, false);
 }
 
 /*
@@ -80,13 +72,11 @@ row_exists(Table which, std::initializer_list<AttrNumber> columns, int64 key)
 bool
 delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, StepBudget *budget)
 {
-	Relation table = open_table(which, RowExclusiveLock);
-	Relation index = open_index(table, columns, RowExclusiveLock, false);
 	IndexScan scan;
 	bool done = true;
 	int kept = 0;
 
-	index_scan_open(&scan, table, index);
+	index_scan_open(&scan, which, columns, RowExclusiveLock, nullptr, false);
 	index_scan_start(&scan, {key});
 	PushActiveSnapshot(scan.snapshot);
 	while (done && index_scan_next(&scan))
@@ -95,15 +85,13 @@ delete_rows(Table which, std::initializer_list<AttrNumber> columns, int64 key, S
 
 		if (!budget->allows_row())
 			done = false;
-		else if (delete_row_unless_kept(table, &tid, scan.snapshot, &kept))
+		else if (delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept))
 			budget->deleted++;
 		else
 			done = kept > 0; /* a row that is still referenced does not hold up the others */
 	}
 	PopActiveSnapshot();
 	index_scan_close(&scan);
-	index_close(index, NoLock);
-	table_close(table, NoLock);
 	CommandCounterIncrement();
 	return done && kept == 0 && !row_exists(which, columns, key);
 }

@@ -5,9 +5,6 @@
  */
 #include "upkeep/group_limits.h"
 
-#include <algorithm>
-#include <functional>
-
 #include "log/catalog/group_activity.h"
 #include "log/segments/cursors.h"
 #include "log/segments/partition_lock.h"
@@ -54,10 +51,9 @@ lower_to_versions(GroupSurvey *survey, GroupLimit *limit, int64 group_id)
 		lower_to_cursor(limit, survey, slot);
 		any = true;
 	};
-	const auto call = [](TupleTableSlot *slot, void *arg) { (*(decltype(lower) *) arg)(slot); };
 
 	/* none is visited if the one found was replaced and committed meanwhile */
-	while (era_each_version(&survey->cursors, {limit->partition_id, group_id}, call, &lower) && !any)
+	while (era_each_version(&survey->cursors, {limit->partition_id, group_id}, lower) && !any)
 		CHECK_FOR_INTERRUPTS();
 	if (!any)
 		limit->start_at = DT_NOBEGIN;

@@ -104,14 +104,7 @@ delete_attempts(IndexScan *attempts, int64 queue_id, const core::Uuid &id, int *
 bool
 has_row(Table which, int column, const core::Uuid &id, Snapshot snapshot)
 {
-	IndexScan scan;
-
-	index_scan_open(&scan, which, {(AttrNumber) (column + 1)}, AccessShareLock, snapshot, false);
-
-	const bool found = index_scan_first(&scan, {&id});
-
-	index_scan_close(&scan);
-	return found;
+	return table_has_row(which, {(AttrNumber) (column + 1)}, {&id}, snapshot, false);
 }
 
 } // namespace

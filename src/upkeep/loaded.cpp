@@ -70,7 +70,6 @@ SQL_FUNCTION(queen_loaded)
 	const auto is_on = [&](const char *table) {
 		return strcmp(RelationGetRelationName(trigger->tg_relation), table) == 0;
 	};
-	Relation queues;
 
 	if (!CALLED_AS_TRIGGER(fcinfo))
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
@@ -148,9 +147,7 @@ SQL_FUNCTION(queen_loaded)
 		(TRIGGER_FIRED_BY_DELETE(trigger->tg_event) || TRIGGER_FIRED_BY_TRUNCATE(trigger->tg_event)))
 		key_memory_forget_all();
 	TailCache::forget();
-	queues = open_table(Table::queues, AccessShareLock);
-	invalidate_names(queues);
-	table_close(queues, NoLock);
+	invalidate_names();
 	return (Datum) 0;
 }
 

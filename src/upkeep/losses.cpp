@@ -5,11 +5,10 @@
  */
 #include "upkeep/losses.h"
 
-#include <string_view>
-
 #include "core/bytes.h"
 #include "core/key_hash.h"
 #include "log/segments/starts.h"
+#include "queue/dismissal_rows.h"
 #include "server/transactions/locks.h"
 
 namespace queen
@@ -17,18 +16,6 @@ namespace queen
 
 namespace
 {
-
-/* Columns of queen.dismissals, from 0. */
-enum LossColumn : int
-{
-	loss_col_queue_id,
-	loss_col_key,
-	loss_col_last_at,
-	loss_col_messages,
-	loss_col_code,
-	loss_col_role_name,
-	loss_cols,
-};
 
 constexpr const char *loss_code = "count of lost messages";
 
@@ -39,12 +26,6 @@ loss_key(const GroupRow *group)
 	const char *name = psprintf("%lld %s", (long long) group->created_at, group->name);
 
 	return (int64) core::load_le<uint64>(core::key_hash({(const uint8 *) name, strlen(name)}).bytes);
-}
-
-void
-open_losses(IndexScan *scan, LOCKMODE mode)
-{
-	index_scan_open(scan, Table::dismissals, {loss_col_queue_id + 1, loss_col_key + 1}, mode);
 }
 
 } // namespace
@@ -59,61 +40,30 @@ log_counts_losses(const QueueRow *queue)
 void
 loss_add(const QueueRow *queue, const GroupRow *group, int64 messages)
 {
-	const int64 key = loss_key(group);
-	int64 earlier = 0;
-	ItemPointerData tid;
-	IndexScan scan;
-
 	/* two first losses could not both insert the row */
 	lock_wait(lock_tag(LockClass::seek, log_start_of_new(queue->log_id)), ExclusiveLock);
-	open_losses(&scan, RowExclusiveLock);
+	const DismissalRow old = dismissal_row_lock(group->queue_id, loss_key(group));
 
-	const bool exists = find_and_lock_row(scan.table, scan.index, {group->queue_id, key}, LockTupleExclusive,
-										  [&](TupleTableSlot *slot) {
-											  tid = slot->tts_tid;
-											  earlier = slot_int8(slot, loss_col_messages);
-										  });
-	const Datum values[loss_cols] = {Int64GetDatum(group->queue_id),
-									 Int64GetDatum(key),
-									 TimestampTzGetDatum(GetCurrentTimestamp()),
-									 Int64GetDatum(earlier + messages),
-									 CStringGetTextDatum(loss_code),
-									 CStringGetTextDatum("")};
-	const bool nulls[loss_cols] = {};
-
-	if (exists)
-		update_row(scan.table, tid, loss_cols, values, nulls);
-	else
-		insert_row(scan.table, loss_cols, values, nulls);
-	index_scan_close(&scan);
+	(void) dismissal_row_store(
+		{old.queue_id, old.key, GetCurrentTimestamp(), old.weight + messages, loss_code, "", old.tid});
 }
 
 Loss
 loss_of(const GroupRow *group)
 {
-	Loss loss = {};
-	IndexScan scan;
+	const LocalArray<DismissalRow> rows = dismissal_rows_read({group->queue_id, loss_key(group)});
 
-	open_losses(&scan, AccessShareLock);
-	if (index_scan_first(&scan, {group->queue_id, loss_key(group)}))
-		loss = {slot_int8(scan.slot, loss_col_messages), slot_int8(scan.slot, loss_col_last_at)};
-	index_scan_close(&scan);
-	return loss;
+	return rows.count > 0 ? Loss{rows.items[0].weight, rows.items[0].at} : Loss{};
 }
 
 LocalArray<int64>
 queues_with_losses()
 {
 	LocalArray<int64> ids = {};
-	IndexScan scan;
 
-	open_losses(&scan, AccessShareLock);
-	for (index_scan_start(&scan, {}); index_scan_next(&scan);)
-		if (const int64 id = slot_int8(scan.slot, loss_col_queue_id);
-			(ids.count == 0 || ids.items[ids.count - 1] != id) &&
-			strcmp(slot_cstring(scan.slot, loss_col_code), loss_code) == 0)
-			ids.append(id);
-	index_scan_close(&scan);
+	for (const DismissalRow &row : dismissal_rows_read({}))
+		if ((ids.count == 0 || ids.items[ids.count - 1] != row.queue_id) && strcmp(row.code, loss_code) == 0)
+			ids.append(row.queue_id);
 	return ids;
 }
 

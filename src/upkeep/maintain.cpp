@@ -245,8 +245,7 @@ SQL_FUNCTION(queen_maintain)
 
 	guard_procedure(fcinfo, "queen.maintain()", "It commits after each step: CALL it on its own.");
 	guard_write("queen.maintain()");
-	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
 	/* SPI's context outlives the commits */
 	per_step = AllocSetContextCreate(CurrentMemoryContext, "queen maintain", ALLOCSET_DEFAULT_SIZES);
 	maintain_begin(&pass, maintain_all);

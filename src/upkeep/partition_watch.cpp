@@ -6,8 +6,6 @@
  */
 #include "upkeep/partition_watch.h"
 
-#include <algorithm>
-
 #include "log/catalog/push_feed.h"
 #include "log/segments/tail_loader.h"
 #include "queue/queues.h"

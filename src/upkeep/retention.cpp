@@ -380,7 +380,7 @@ delete_leading(const TrimStep *step, Trim *trim, KeyMerge *rows, Snapshot snapsh
 
 		if (!check_due(step->rules, trim, segment))
 			break;
-		if (row_is_own(slot) || !row_is_visible(step->segments.table, slot, snapshot))
+		if (row_is_own(slot) || !table_tuple_satisfies_snapshot(step->segments.table, slot, snapshot))
 		{
 			leave(trim, DT_NOEND, true);
 			break;

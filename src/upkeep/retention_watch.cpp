@@ -5,8 +5,6 @@
  */
 #include "upkeep/retention_watch.h"
 
-#include <algorithm>
-
 #include "log/catalog/push_feed.h"
 #include "server/clock_steps.h"
 #include "server/processes/agenda.h"
@@ -319,8 +317,6 @@ walk_delay()
 void
 read_options(TimestampTz now)
 {
-	QueueTable queues;
-
 	if (schedule.expiry != setting_partition_expiry)
 		partition_watch_need_walk();
 	schedule.expiry = setting_partition_expiry;
@@ -328,16 +324,14 @@ read_options(TimestampTz now)
 		return;
 	schedule.generation = names_generation();
 	schedule.options_read_at = now;
-	queue_table_open(&queues, AccessShareLock);
 	schedule.queues.each([&](WatchedQueue *known) {
 		QueueRow row;
 
-		if (queue_find_by_id(&queues, known->queue_id, &row))
+		if (queue_find_by_id(known->queue_id, &row))
 			note_options(known, &row.options);
 		else
 			schedule.queues.remove(known->queue_id);
 	});
-	queue_table_close(&queues);
 }
 
 TimestampTz

@@ -164,29 +164,22 @@ group_retire(const GroupRow *group)
 bool
 groups_expire_step()
 {
-	Snapshot snapshot = register_latest_snapshot();
-	struct Expired
-	{
-		TimestampTz now;
-		LocalArray<GroupRow> groups;
-	} expired = {GetCurrentTimestamp()};
-	const auto note = [](const GroupRow *group, void *arg) {
-		Expired *found = (Expired *) arg;
-
-		group_save_activity(group, found->now);
+	const TimestampTz now = GetCurrentTimestamp();
+	LocalArray<GroupRow> expired = {};
+	const auto note = [&](const GroupRow *group) {
+		group_save_activity(group, now);
 		if (group->expires > 0)
 			agenda_foresee(Chore::clean_up, group->active_at + touch_interval + group->expires);
-		if (found->groups.count < step_groups && group_has_expired(group, found->now))
-			found->groups.append(*group);
+		if (expired.count < step_groups && group_has_expired(group, now))
+			expired.append(*group);
 	};
 	bool done = false;
 
 	/* in our memory context, whichever the callback runs in */
-	expired.groups.reserve(step_groups);
-	groups_each(snapshot, note, &expired);
-	UnregisterSnapshot(snapshot);
-	for (GroupRow &group : expired.groups)
-		if (group_delete_expired(&group, expired.now))
+	expired.reserve(step_groups);
+	groups_each(nullptr, note);
+	for (GroupRow &group : expired)
+		if (group_delete_expired(&group, now))
 		{
 			group_retire(&group);
 			done = true;

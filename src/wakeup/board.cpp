@@ -8,8 +8,6 @@
  */
 #include "wakeup/board.h"
 
-#include <bit>
-
 #include "server/memory/shared_memory.h"
 #include "wakeup/gates_memory.h"
 
@@ -169,8 +167,6 @@ announce(uint64 key, uint32 wakes)
 
 } // namespace
 
-extern "C"
-{
 static void
 leave_board(int, Datum)
 {
@@ -179,7 +175,6 @@ leave_board(int, Datum)
 	if (own_board.is_reader)
 		board->readers.fetch_sub(1);
 	own_board.is_reader = false;
-}
 }
 
 static void

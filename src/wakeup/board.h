@@ -8,8 +8,6 @@
 #ifndef QUEEN_WAKEUP_BOARD_H
 #define QUEEN_WAKEUP_BOARD_H
 
-#include <atomic>
-
 #include "server/pg.h"
 
 namespace queen

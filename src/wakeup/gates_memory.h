@@ -4,8 +4,6 @@
 #ifndef QUEEN_WAKEUP_GATES_MEMORY_H
 #define QUEEN_WAKEUP_GATES_MEMORY_H
 
-#include <atomic>
-
 #include "core/bucket.h"
 #include "core/gate.h"
 #include "server/settings.h"

@@ -4,7 +4,6 @@
  * Never raises. Locks: databases_lock, to enter a slot; one gate's at a time; the pool's, in the core. gates_attend
  * and gates_tick run in pulses, the rest in every process.
  */
-#include <algorithm>
 
 #include "server/clock.h"
 #include "server/processes/agenda.h"

@@ -6,8 +6,6 @@
  */
 #include "wakeup/waiting.h"
 
-#include <algorithm>
-
 #include "server/clock.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
@@ -62,7 +60,7 @@ needs_look(const WaitCalls *calls, WaitLook *found, uint64 generation, bool even
 } // namespace
 
 void
-keep_locks_if(bool (*fn)(void *), void *arg)
+keep_locks_if(FunctionRef<bool()> fn)
 {
 	const TransactionId xid = GetCurrentTransactionIdIfAny();
 	ResourceOwner outer = CurrentResourceOwner;
@@ -75,7 +73,7 @@ keep_locks_if(bool (*fn)(void *), void *arg)
 	command = GetCurrentCommandId(false);
 	/* after an error, the abort releases this owner with its parent */
 	CurrentResourceOwner = own;
-	keep = fn(arg);
+	keep = fn();
 	CommandCounterIncrement();
 	if (!keep && GetCurrentCommandId(false) == command && GetCurrentTransactionIdIfAny() == xid)
 		LockReleaseCurrentOwner(nullptr, 0);
@@ -90,26 +88,18 @@ keep_locks_if(bool (*fn)(void *), void *arg)
 WaitLook
 look_and_unlock(const WaitCalls *calls, Oid install_id)
 {
-	struct Look
-	{
-		const WaitCalls *calls;
-		Oid install_id;
-		WaitLook found;
-	} look = {calls, install_id};
-	const auto call = [](void *arg) {
-		Look *self = (Look *) arg;
+	WaitLook found;
 
+	keep_locks_if([&] {
 		lock_extension();
 		/* the type of the caller's result went with the old tables */
-		if (own_install_id() != self->install_id)
+		if (own_install_id() != install_id)
 			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE),
 							errmsg("extension queen was dropped while this call was waiting"), errhint("Try again.")));
-		self->found = self->calls->look(self->calls->arg);
-		return self->found.ready;
-	};
-
-	keep_locks_if(call, &look);
-	return look.found;
+		found = calls->look(calls->arg);
+		return found.ready;
+	});
+	return found;
 }
 
 bool

@@ -8,6 +8,7 @@
 #define QUEEN_WAKEUP_WAITING_H
 
 #include "server/calls/errors.h"
+#include "server/function_ref.h"
 #include "server/pg.h"
 #include "wakeup/gates.h"
 
@@ -72,7 +73,7 @@ bool wait_for_work(const WaitCalls *calls, int64 timeout);
  * Run fn(arg), and release the locks that it took on tables, unless it has written something or returns true. Temporary
  * files that are to outlive it need a resource owner from outside.
  */
-void keep_locks_if(bool (*fn)(void *), void *arg);
+void keep_locks_if(FunctionRef<bool()> fn);
 
 /*
  * Look for work in that way, since a call that sleeps with locks on the tables would hold up ALTER EXTENSION, and all that
@@ -86,15 +87,14 @@ void
 check_before_wait(FunctionCallInfo fcinfo, int argno, Check check)
 {
 	const Interval *wait = PG_ARGISNULL(argno) ? nullptr : PG_GETARG_INTERVAL_P(argno);
-	const auto call = [](void *arg) {
-		(*(Check *) arg)();
-		return false;
-	};
 
 	if (wait == nullptr || (wait->time == 0 && wait->day == 0))
 		check();
 	else
-		keep_locks_if(call, &check);
+		keep_locks_if([&] {
+			check();
+			return false;
+		});
 }
 
 } // namespace queen

@@ -5,6 +5,7 @@
  */
 #include "log/browse/browse.h"
 
+#include "server/memory/row_context.h"
 #include "server/settings.h"
 #include "server/tables/rewrites.h"
 
@@ -19,12 +20,10 @@ constexpr int max_warnings = 10;
 void
 put(Browse *browse, const SelectedMessage *message)
 {
-	MemoryContext caller = MemoryContextSwitchTo(browse->per_message);
-
-	browse->put(browse, message);
-	browse->page.rows++;
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(browse->per_message);
+	with_row_context(browse->per_message, [&] {
+		browse->put(browse, message);
+		browse->page.rows++;
+	});
 }
 
 void

@@ -3,7 +3,6 @@
  *
  * Raises. Locks only tables, and works on a standby.
  */
-#include <algorithm>
 
 #include "log/browse/browse.h"
 #include "log/browse/moment.h"
@@ -11,6 +10,7 @@
 #include "message/printable.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 
@@ -237,7 +237,6 @@ find_range(Following *following, const PartitionRow *partition, int64 *from, int
 	index_scan_start(scan, {partition->partition_id});
 	while ((*from == no_offset || *to == no_offset) && index_scan_next(scan, BackwardScanDirection))
 	{
-		CHECK_FOR_INTERRUPTS();
 		if (*to == no_offset && has_segment(&position->goal))
 			*to = slot_int8(scan->slot, segment_col_end_offset) + 1;
 		if (*from == no_offset && has_segment(&position->done))
@@ -295,7 +294,6 @@ read_partition(Following *following, const PartitionRow *partition, int64 *from,
 bool
 follow_partition(Following *following, const PartitionRow *partition)
 {
-	MemoryContext caller;
 	int64 from;
 	int64 to;
 	bool goes_on;
@@ -305,13 +303,12 @@ follow_partition(Following *following, const PartitionRow *partition)
 		following->position.next_partition = partition->partition_id;
 		return false;
 	}
-	caller = MemoryContextSwitchTo(following->per_partition);
-	find_range(following, partition, &from, &to);
-	/* a partition without news counts as one message */
-	following->page.examined += from >= to;
-	goes_on = from >= to || read_partition(following, partition, &from, to);
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(following->per_partition);
+	with_row_context(following->per_partition, [&] {
+		find_range(following, partition, &from, &to);
+		/* a partition without news counts as one message */
+		following->page.examined += from >= to;
+		goes_on = from >= to || read_partition(following, partition, &from, to);
+	});
 	if (from < to)
 		following->held.append({partition->partition_id, from});
 	if (!goes_on)
@@ -409,9 +406,8 @@ resume(Following *following, const char *text)
 	for (Moment *moment : {&position->done, &position->goal})
 	{
 		if (moment_is_ahead(moment, &following->now))
-			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-							errmsg("the position of the follower is ahead of this server"),
-							errhint("Wait until this standby has caught up, or begin again with after => 'now'.")));
+			raise_wrong_state(errmsg("the position of the follower is ahead of this server"),
+							  errhint("Wait until this standby has caught up, or begin again with after => 'now'."));
 		if (moment_rejoin(moment, &following->now))
 			note_missed(following, "A failover or a restore has taken the server back to before its position.");
 	}

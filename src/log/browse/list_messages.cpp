@@ -3,13 +3,13 @@
  *
  * Raises. Locks only tables, and works on a standby. Reads with one snapshot.
  */
-#include <algorithm>
 #include <compare>
 
 #include "log/browse/browse.h"
 #include "log/catalog/push_feed.h"
 #include "log/segments/segment_rows.h"
 #include "server/calls/result_rows.h"
+#include "server/memory/row_context.h"
 #include "server/rights/rights.h"
 #include "server/calls/clipping.h"
 
@@ -128,7 +128,6 @@ seek(Listing *listing, int64 partition_id, int64 offset, bool backward, Place *p
 bool
 find_head(Listing *listing, int64 partition_id, const Place &from, Place *head)
 {
-	MemoryContext caller;
 	PartitionEnds ends;
 	LogStart start;
 	int64 before;
@@ -144,12 +143,11 @@ find_head(Listing *listing, int64 partition_id, const Place &from, Place *head)
 
 	log_start_find(&listing->start_scan, partition_id, &start);
 	ends = {start.offset, head->offset, true, head->at};
-	caller = MemoryContextSwitchTo(listing->per_message);
-	/* messages of the same time are in the order of their partitions */
-	before = log_before_time(&listing->positions, partition_id, &ends,
-							 partition_id < from.partition_id ? from.at + 1 : from.at, listing->snapshot);
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(listing->per_message);
+	with_row_context(listing->per_message, [&] {
+		/* messages of the same time are in the order of their partitions */
+		before = log_before_time(&listing->positions, partition_id, &ends,
+								 partition_id < from.partition_id ? from.at + 1 : from.at, listing->snapshot);
+	});
 	if (listing->backward)
 		return before >= ends.first && seek(listing, partition_id, before, true, head);
 	return seek(listing, partition_id, before + 1, false, head);
@@ -308,16 +306,15 @@ order_argument(FunctionCallInfo fcinfo)
 {
 	const char *given;
 
-	if (PG_ARGISNULL(arg_order_by))
-		raise_null_argument("order_by");
+	require_argument(fcinfo, arg_order_by, "order_by");
 	given = text_to_cstring(PG_GETARG_TEXT_PP(arg_order_by));
 	if (strcmp(given, "newest") == 0)
 		return Order::newest;
 	if (strcmp(given, "oldest") == 0)
 		return Order::oldest;
 	if (strcmp(given, "partition") != 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid order_by \"%s\"", excerpt(given)),
-						errhint("Valid values are newest, oldest, and partition.")));
+		raise_invalid(errmsg("invalid order_by \"%s\"", excerpt(given)),
+					  errhint("Valid values are newest, oldest, and partition."));
 	return Order::partition;
 }
 
@@ -355,7 +352,7 @@ SQL_FUNCTION(queen_list_messages)
 	bool has_after;
 
 	if (until < since)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("since must not be later than until")));
+		raise_invalid(errmsg("since must not be later than until"));
 	listing.fcinfo = fcinfo;
 	listing.put = put_message;
 	listing.page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);

@@ -6,8 +6,6 @@
  */
 #include "log/browse/moment.h"
 
-#include <algorithm>
-
 #include "log/segments/segment_rows.h"
 #include "log/segments/segment_times.h"
 #include "server/server_run.h"

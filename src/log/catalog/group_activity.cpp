@@ -5,8 +5,6 @@
  */
 #include "log/catalog/group_activity.h"
 
-#include <atomic>
-
 #include "server/memory/shared_cache.h"
 #include "server/processes/agenda.h"
 #include "server/processes/clock_history.h"

@@ -6,8 +6,6 @@
  */
 #include "log/catalog/groups.h"
 
-#include <algorithm>
-
 #include "limits/rate_rows.h"
 #include "log/catalog/group_activity.h"
 #include "queue/event_counts.h"
@@ -66,14 +64,9 @@ with_groups(By by, LOCKMODE mode, Use use)
 bool
 is_former_standard(Jsonb *defaults)
 {
-	const auto has = [&](const char *name, int64 value) {
-		const JsonbValue *member = jsonb_member(defaults, name);
-
-		return member != nullptr && member->type == jbvNumeric &&
-			   DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(member->val.numeric))) == value;
-	};
-
-	return has("max_deliveries", 1000) && has("retry_delay_max", 5 * USECS_PER_MINUTE) && has("retry_jitter", 20);
+	return jsonb_integer(defaults, "max_deliveries", 0) == 1000 &&
+		   jsonb_integer(defaults, "retry_delay_max", 0) == 5 * USECS_PER_MINUTE &&
+		   jsonb_integer(defaults, "retry_jitter", 0) == 20;
 }
 
 void
@@ -109,13 +102,7 @@ find_group(Relation table, Relation index, IndexKeys keys, GroupRow *row)
 bool
 is_retired(int64 group_id)
 {
-	IndexScan scan;
-	bool found;
-
-	index_scan_open(&scan, Table::log_retired_groups, {1}, AccessShareLock);
-	found = index_scan_first(&scan, {group_id});
-	index_scan_close(&scan);
-	return found;
+	return table_has_row(Table::log_retired_groups, {1}, {group_id});
 }
 
 /* The sequence cycles, so skip ids that a live or retired group still has. */
@@ -360,13 +347,13 @@ group_list(int64 queue_id, Snapshot snapshot, int *count)
 }
 
 void
-groups_each(Snapshot snapshot, void (*fn)(const GroupRow *row, void *arg), void *arg)
+groups_each(Snapshot snapshot, FunctionRef<void(const GroupRow *row)> fn)
 {
 	table_each(Table::log_groups, snapshot, [&](TupleTableSlot *slot) {
 		GroupRow row;
 
 		row_from_slot(slot, &row);
-		fn(&row, arg);
+		fn(&row);
 	});
 }
 
@@ -489,7 +476,6 @@ raise_unknown_group(const char *queue, Name name)
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
 					errmsg("queue \"%s\" has no consumer group \"%s\"", queue, name_to_cstring(name)),
 					errhint("Create it with queen.subscribe(). queen.list_groups() shows the existing ones.")));
-	pg_unreachable();
 }
 
 void

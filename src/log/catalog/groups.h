@@ -5,8 +5,8 @@
 #define QUEEN_LOG_CATALOG_GROUPS_H
 
 #include "server/calls/errors.h"
+#include "server/function_ref.h"
 #include "server/pg.h"
-#include "server/tables/relations.h"
 #include "server/tables/table_access.h"
 
 namespace queen
@@ -58,7 +58,7 @@ bool group_find_by_id(int64 group_id, GroupRow *row);
 GroupRow *group_list(int64 queue_id, Snapshot snapshot, int *count);
 
 /* Call fn for each group of any queue that the snapshot sees, in no order. */
-void groups_each(Snapshot snapshot, void (*fn)(const GroupRow *row, void *arg), void *arg);
+void groups_each(Snapshot snapshot, FunctionRef<void(const GroupRow *row)> fn);
 
 /* Record a pop in memory (group_activity.h), and in active_at at most once a minute. Skips a locked row. */
 void group_touch(const GroupRow *group);

@@ -230,7 +230,7 @@ partition_page_of_ids(PartitionTable *partitions, int64 log_id, int64 first, int
 
 void
 partitions_by_name(PartitionTable *partitions, int64 log_id, const char *prefix, const char *after, Snapshot snapshot,
-				   bool (*visit)(const PartitionRow *row, void *arg), void *arg)
+				   FunctionRef<bool(const PartitionRow *row)> visit)
 {
 	const bool resumes = after != nullptr && strcmp(after, prefix) >= 0;
 	IndexScan scan;
@@ -241,9 +241,8 @@ partitions_by_name(PartitionTable *partitions, int64 log_id, const char *prefix,
 	{
 		PartitionRow row;
 
-		CHECK_FOR_INTERRUPTS();
 		partition_from_slot(scan.slot, &row);
-		more = strncmp(row.name, prefix, strlen(prefix)) == 0 && visit(&row, arg);
+		more = strncmp(row.name, prefix, strlen(prefix)) == 0 && visit(&row);
 		pfree(row.name);
 	}
 	index_scan_close(&scan);
@@ -280,10 +279,8 @@ partition_delete(int64 partition_id)
 	if (index_scan_first(&scan, {partition_id}))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
-		Relation queues = open_table(Table::queues, AccessShareLock);
 
-		invalidate_names(queues);
-		table_close(queues, NoLock);
+		invalidate_names();
 		delete_row(partitions.table, &tid);
 	}
 	index_scan_close(&scan);

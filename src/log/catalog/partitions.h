@@ -5,8 +5,8 @@
 #define QUEEN_LOG_CATALOG_PARTITIONS_H
 
 #include "server/calls/errors.h"
+#include "server/function_ref.h"
 #include "server/pg.h"
-#include "server/tables/relations.h"
 #include "server/tables/table_access.h"
 
 namespace queen
@@ -87,7 +87,7 @@ int partition_page_of_ids(PartitionTable *partitions, int64 log_id, int64 first,
  * follow `after`, until it returns false.
  */
 void partitions_by_name(PartitionTable *partitions, int64 log_id, const char *prefix, const char *after,
-						Snapshot snapshot, bool (*visit)(const PartitionRow *row, void *arg), void *arg);
+						Snapshot snapshot, FunctionRef<bool(const PartitionRow *row)> visit);
 
 /* The log of a row that a scan has found. */
 int64 partition_log_of_slot(TupleTableSlot *slot);

@@ -5,16 +5,11 @@
  */
 #include "log/pop/ack.h"
 
-#include <algorithm>
-#include <tuple>
-
-#include "log/pop/leases.h"
 #include "log/segments/log_reader.h"
 #include "queue/event_counts.h"
 #include "queue/queues.h"
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
-#include "server/memory/containers.h"
 #include "server/rights/guards.h"
 
 namespace queen
@@ -49,20 +44,9 @@ LocalArray<ListedLease>
 leases_argument(FunctionCallInfo fcinfo, int argno = 0, const char *what = "leases")
 {
 	LocalArray<ListedLease> listed = {};
-	Datum *leases;
-	bool *nulls;
-	int count;
 
-	if (PG_ARGISNULL(argno))
-		raise_null_argument(what);
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, &leases, &nulls, &count);
-	listed.reserve(count);
-	for (int i = 0; i < count; i++)
-	{
-		if (nulls[i])
-			raise_null_argument(psprintf("an element of %s", what));
-		listed.append({DatumGetUUIDP(leases[i]), lease_unpack(DatumGetUUIDP(leases[i])), i});
-	}
+	for (const Datum lease : elements_argument(fcinfo, argno, what))
+		listed.append({DatumGetUUIDP(lease), lease_unpack(DatumGetUUIDP(lease)), listed.count});
 	std::sort(listed.begin(), listed.end(), [](const ListedLease &a, const ListedLease &b) {
 		return std::tie(a.token.partition_id, a.token.group_id, a.at) <
 			   std::tie(b.token.partition_id, b.token.group_id, b.at);
@@ -128,7 +112,7 @@ extend(FunctionCallInfo fcinfo, HeldLease *held)
 
 	(void) queue_find_by_id(held->group.queue_id, &queue);
 	time = PG_ARGISNULL(1) ? queue.options.lease_time
-						   : interval_in_range(PG_GETARG_INTERVAL_P(1), "lease_time", min_lease_time, max_lease_time);
+						   : interval_argument(fcinfo, 1, "lease_time", min_lease_time, max_lease_time);
 	return lease_move_end(held, &queue, Max(held->cursor.lease_until, GetCurrentTimestamp() + time));
 }
 
@@ -141,10 +125,9 @@ lease_acknowledge(HeldLease *held, int64 up_to, bool goes_on)
 	int64 count = 0;
 
 	if (up_to > cursor->batch_end)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("up_to %lld is beyond the last message of the lease", (long long) up_to),
-						errdetail("The last message has offset %lld.", (long long) cursor->batch_end),
-						errhint("Pass the msg_offset of a message that the lease came with.")));
+		raise_invalid(errmsg("up_to %lld is beyond the last message of the lease", (long long) up_to),
+					  errdetail("The last message has offset %lld.", (long long) cursor->batch_end),
+					  errhint("Pass the msg_offset of a message that the lease came with."));
 	if (up_to > cursor->committed)
 	{
 		const bool has_no_gap = goes_on && cursor->batch_count == cursor->batch_end - cursor->committed;
@@ -236,8 +219,7 @@ SQL_FUNCTION(queen_ack)
 
 	guard_write("queen.ack()");
 	if (up_to < 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("up_to %lld is out of range", (long long) up_to), errhint("Offsets begin at 0.")));
+		raise_invalid(errmsg("up_to %lld is out of range", (long long) up_to), errhint("Offsets begin at 0."));
 	if (lease_open(&held, lease_argument(fcinfo, 0)) == LeaseState::held)
 		count = lease_acknowledge(&held, all ? held.cursor.batch_end : up_to);
 	lease_close(&held);

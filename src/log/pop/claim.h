@@ -11,7 +11,6 @@
 #include "log/catalog/groups.h"
 #include "log/catalog/partitions.h"
 #include "log/pop/lease_arrays.h"
-#include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/messages.h"
 #include "log/segments/positions.h"

@@ -12,7 +12,6 @@
 #include "log/pop/ring_walk.h"
 #include "queue/consumers.h"
 #include "queue/node.h"
-#include "queue/quotas.h"
 #include "server/clock.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
@@ -57,10 +56,8 @@ find_names(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 {
 	ConsumerFind result = ConsumerFind::no_queue;
 	bool same = false;
-	QueueTable queues;
 	QueueRow now;
 
-	queue_table_open(&queues, AccessShareLock);
 	/*
 	 * A drop or purge between the two lookups would pair the old log with a new group, which would redeliver all of it.
 	 */
@@ -69,8 +66,7 @@ find_names(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 		CHECK_FOR_INTERRUPTS();
 		/* an unknown queue is no error: its first push may be under way */
 		result = ConsumerFind::no_queue;
-		if (!queue_find(&queues, consumer->tenant != nullptr ? consumer->tenant : setting_tenant(), consumer->queue,
-						queue))
+		if (!queue_find(consumer->tenant != nullptr ? consumer->tenant : setting_tenant(), consumer->queue, queue))
 			break;
 		if (!consumer->takes && queue->kind == QueueKind::work)
 		{
@@ -82,14 +78,13 @@ find_names(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 		result = find_group(consumer, queue, group);
 		if (result == ConsumerFind::running)
 			break;
-		if (!queue_find_by_id(&queues, queue->queue_id, &now))
+		if (!queue_find_by_id(queue->queue_id, &now))
 		{
 			result = ConsumerFind::no_queue;
 			break;
 		}
 		same = now.log_id == queue->log_id;
 	}
-	queue_table_close(&queues);
 	return result;
 }
 

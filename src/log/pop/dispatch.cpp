@@ -5,12 +5,8 @@
  */
 #include "log/pop/dispatch.h"
 
-#include <algorithm>
-#include <utility>
-
 #include "hotlist/sweep.h"
 #include "log/pop/candidates.h"
-#include "log/pop/recent_pushes.h"
 #include "log/pop/ring_walk.h"
 #include "queue/notify.h"
 #include "server/clock.h"

@@ -41,11 +41,9 @@ ask(FunctionCallInfo fcinfo, Right right, Asked *asked)
 	if (!group_find(asked->queue.queue_id, group_name, &asked->group))
 		raise_unknown_group(asked->queue.name, group_name);
 	if (!hotlist_exists())
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("the hot-list is not available"),
-			 errhint(
-				 "Add queen to shared_preload_libraries, set queen.hotlist_size above 0, and restart the server.")));
+		raise_wrong_state(
+			errmsg("the hot-list is not available"),
+			errhint("Add queen to shared_preload_libraries, set queen.hotlist_size above 0, and restart the server."));
 	asked->served.key = hotlist_ring_key(own_install_id(), asked->queue.queue_id, asked->group.group_id);
 	asked->has_ring = hot::ring_find(hotlist(), asked->served.key, &asked->served.ring);
 }

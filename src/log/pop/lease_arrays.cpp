@@ -4,19 +4,16 @@
  * A frame's bytes go straight into the array that is returned. Building it from datums would allocate and copy each
  * message twice more.
  */
-#include <algorithm>
-#include <span>
-#include <string_view>
 
 #include "log/pop/lease_arrays.h"
 
-#include "message/arrays.h"
 #include "message/printable.h"
 #include "message/redriven.h"
 #include "server/calls/json.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
 #include "server/memory/kept_memory.h"
+#include "server/memory/row_context.h"
 
 namespace queen
 {
@@ -86,12 +83,10 @@ aligned_copy(core::ByteView value)
 void
 append_printed(const LeaseArrays *arrays, StringInfo bytes, core::ByteView value)
 {
-	MemoryContext caller = MemoryContextSwitchTo(arrays->per_value);
-
-	(void) JsonbToCString(bytes, aligned_copy(value), (int) value.size());
-	make_room(bytes, ALIGNOF_INT);
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(arrays->per_value);
+	with_row_context(arrays->per_value, [&] {
+		(void) JsonbToCString(bytes, aligned_copy(value), (int) value.size());
+		make_room(bytes, ALIGNOF_INT);
+	});
 }
 
 /* Add bytes as they are, or jsonb as text. */
@@ -319,31 +314,30 @@ lease_arrays_add(LeaseArrays *arrays, int64 offset, TimestampTz enqueued_at, con
 void
 lease_arrays_put(LeaseArrays *arrays, const MessageOrigin *origin)
 {
-	MemoryContext caller = MemoryContextSwitchTo(arrays->per_row);
 	LeaseRow *row = &arrays->row;
 	const bool leased = origin->lease != nullptr;
 
-	if (row->huge != nullptr)
-	{
-		stored_check_printable(frame_content(row->huge), row->huge->message_id);
-		stored_check_printable(frame_headers(row->huge), row->huge->message_id);
-		add_frame(arrays, row->huge);
-	}
-	Assert(row->count > 0);
-	/* several copies of a row exist while it is sent */
-	keep_memory_for(4 * row_bytes(row));
-	if (arrays->worker != nullptr)
-		put_for_worker(arrays->worker, row, origin);
-	else
-		put_row(arrays->fcinfo,
-				{origin->queue, origin->partition, row->first_offset, row->first_offset + row->count - 1,
-				 array_cell(&row->ids, row->count, UUIDOID), array_cell(&row->messages, row->count, JSONOID),
-				 array_cell(&row->payloads, row->count, BYTEAOID), array_cell(&row->headers, row->count, JSONOID),
-				 row->first_enqueued_at, row->last_enqueued_at, origin->attempt, origin->consumer_group,
-				 datum_cell(leased ? uuid_to_datum(*origin->lease) : 0, !leased),
-				 null_if(!leased, origin->lease_until)});
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(arrays->per_row);
+	with_row_context(arrays->per_row, [&] {
+		if (row->huge != nullptr)
+		{
+			stored_check_printable(frame_content(row->huge), row->huge->message_id);
+			stored_check_printable(frame_headers(row->huge), row->huge->message_id);
+			add_frame(arrays, row->huge);
+		}
+		Assert(row->count > 0);
+		/* several copies of a row exist while it is sent */
+		keep_memory_for(4 * row_bytes(row));
+		if (arrays->worker != nullptr)
+			put_for_worker(arrays->worker, row, origin);
+		else
+			put_row(arrays->fcinfo,
+					{origin->queue, origin->partition, row->first_offset, row->first_offset + row->count - 1,
+					 array_cell(&row->ids, row->count, UUIDOID), array_cell(&row->messages, row->count, JSONOID),
+					 array_cell(&row->payloads, row->count, BYTEAOID), array_cell(&row->headers, row->count, JSONOID),
+					 row->first_enqueued_at, row->last_enqueued_at, origin->attempt, origin->consumer_group,
+					 datum_cell(leased ? uuid_to_datum(*origin->lease) : 0, !leased),
+					 null_if(!leased, origin->lease_until)});
+	});
 	*row = {};
 }
 

@@ -81,8 +81,7 @@ lease_report(HeldLease *held, const LeaseReport *report, const Lessee *worker)
 		const int64 up_to = report->end == DeliveryEnd::complete ? last : report->offset - 1;
 
 		if (last > held->cursor.batch_end)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-							errmsg("the lease has no message at offset %lld", (long long) last)));
+			raise_invalid(errmsg("the lease has no message at offset %lld", (long long) last));
 		if (up_to > held->cursor.committed && up_to >= held->cursor.attempt_offset)
 		{
 			(void) lease_acknowledge(held, up_to);

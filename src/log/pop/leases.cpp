@@ -29,7 +29,6 @@ raise_unknown(const pg_uuid_t *lease)
 		(errcode(errcode_lease_lost), errmsg("lease %s is lost", uuid_text(lease)),
 		 errdetail("No consumer group of this tenant has this lease. Its group may have been unsubscribed."),
 		 errhint("Pass the lease column of the messages that queen.pop() returned, to the same database and tenant.")));
-	pg_unreachable();
 }
 
 constexpr const char *taken_over = "The lease has expired, and another open transaction has locked its messages.";
@@ -186,8 +185,7 @@ group_admission_open(Admission *admission, const QueueRow *queue, int64 group_id
 const pg_uuid_t *
 lease_argument(FunctionCallInfo fcinfo, int argno)
 {
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("lease");
+	require_argument(fcinfo, argno, "lease");
 	return PG_GETARG_UUID_P(argno);
 }
 
@@ -199,7 +197,6 @@ raise_lost(const pg_uuid_t *lease, const char *detail)
 		(errcode(errcode_lease_lost), errmsg("lease %s is lost", uuid_text(lease)), errdetail("%s", detail),
 		 errhint(
 			 "Roll back the work on its messages; they are redelivered. For longer work, use a longer lease_time, or call queen.extend() in time.")));
-	pg_unreachable();
 }
 
 void
@@ -207,7 +204,6 @@ raise_completed(const pg_uuid_t *lease)
 {
 	ereport(ERROR, (errcode(errcode_lease_lost), errmsg("lease %s has been completed", uuid_text(lease)),
 					errhint("Its messages were acknowledged, became dead letters, or were deleted.")));
-	pg_unreachable();
 }
 
 core::LeaseToken
@@ -216,8 +212,8 @@ lease_unpack(const pg_uuid_t *lease)
 	core::LeaseToken token;
 
 	if (!core::lease_token_unpack(uuid_from_datum(UUIDPGetDatum(lease)), token))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s is not a lease", uuid_text(lease)),
-						errhint("Pass the lease column of the messages that queen.pop() returned.")));
+		raise_invalid(errmsg("%s is not a lease", uuid_text(lease)),
+					  errhint("Pass the lease column of the messages that queen.pop() returned."));
 	return token;
 }
 

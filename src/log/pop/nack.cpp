@@ -28,11 +28,10 @@ nack_arguments(FunctionCallInfo fcinfo, NackArguments *args)
 	args->first = !has_filter(fcinfo, 1, "msg_offset");
 	args->offset = args->first ? 0 : PG_GETARG_INT64(1);
 	args->own_delay = !PG_ARGISNULL(2);
-	args->delay = args->own_delay ? interval_in_range(PG_GETARG_INTERVAL_P(2), "delay", 0, max_message_delay) : 0;
+	args->delay = args->own_delay ? interval_argument(fcinfo, 2, "delay", 0, max_message_delay) : 0;
 	args->error = PG_ARGISNULL(3) ? nullptr : PG_GETARG_TEXT_PP(3);
 	error_check_printable(PointerGetDatum(args->error));
-	if (PG_ARGISNULL(4))
-		raise_null_argument("dead");
+	require_argument(fcinfo, 4, "dead");
 	args->dead = PG_GETARG_BOOL(4);
 }
 
@@ -75,12 +74,10 @@ find_message(const HeldLease *held, const NackArguments *args, LogReader *reader
 			return segment_first_message(reader, *offset) == *offset;
 		}
 	}
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("the lease has no message at offset %lld", (long long) *offset),
-					errdetail("Its uncompleted messages have offsets between %lld and %lld.", (long long) first,
-							  (long long) cursor->batch_end),
-					errhint("Pass the msg_offset of a message that the lease came with.")));
-	pg_unreachable();
+	raise_invalid(errmsg("the lease has no message at offset %lld", (long long) *offset),
+				  errdetail("Its uncompleted messages have offsets between %lld and %lld.", (long long) first,
+							(long long) cursor->batch_end),
+				  errhint("Pass the msg_offset of a message that the lease came with."));
 }
 
 /* Copy the message to the dead letters. */

@@ -50,23 +50,19 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 		pop->consumer.partition = pop->limits.partition = &pop->partition;
 	}
 	pop->limits.partitions = count_argument(fcinfo, 4, "max_partitions", 1, max_pop_partitions);
-	if (PG_ARGISNULL(6))
-		raise_null_argument("auto_ack");
+	require_argument(fcinfo, 6, "auto_ack");
 	pop->auto_ack = PG_GETARG_BOOL(6);
 	/* without a lease, the messages of another partition could not be given back */
 	if (pop->auto_ack)
 		(void) has_filter(fcinfo, 3, "partition");
 	if (!PG_ARGISNULL(5))
 	{
-		pop->lease_time = interval_in_range(PG_GETARG_INTERVAL_P(5), "lease_time", min_lease_time, max_lease_time);
+		pop->lease_time = interval_argument(fcinfo, 5, "lease_time", min_lease_time, max_lease_time);
 		if (pop->auto_ack)
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("lease_time cannot be combined with auto_ack"),
-					 errhint("With auto_ack the commit completes the messages; there is no lease.")));
+			raise_invalid(errmsg("lease_time cannot be combined with auto_ack"),
+						  errhint("With auto_ack the commit completes the messages; there is no lease."));
 	}
-	if (PG_ARGISNULL(7))
-		raise_null_argument("wait");
-	pop->wait = interval_in_range(PG_GETARG_INTERVAL_P(7), "wait", 0, max_wait);
+	pop->wait = interval_argument(fcinfo, 7, "wait", 0, max_wait);
 }
 
 /* An empty pop counts as activity, too. */
@@ -211,8 +207,7 @@ SQL_FUNCTION(queen_peek)
 	bool known;
 
 	if (from < 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("from_offset %lld is out of range", (long long) from), errhint("Offsets begin at 0.")));
+		raise_invalid(errmsg("from_offset %lld is out of range", (long long) from), errhint("Offsets begin at 0."));
 	message_sink_open(&sink, fcinfo, false);
 	queue_get_log(setting_tenant(), queue_name, hint_for_pop, &queue);
 	partition_table_open(&partitions, AccessShareLock);

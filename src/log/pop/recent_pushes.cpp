@@ -1,9 +1,9 @@
 /*
- * recent_pushes.cpp: a shortcut to the first messages after a restart. See recent_pushes.h.
+ * recent_pushes.cpp: a shortcut to the first messages after a restart. See ring_walk.h.
  *
  * Raises. Locks: those of the tables, and the pool's in the core. Runs in backends.
  */
-#include "log/pop/recent_pushes.h"
+#include "log/pop/ring_walk.h"
 
 #include "log/catalog/partitions.h"
 #include "log/segments/segment_rows.h"
@@ -24,25 +24,18 @@ mark_last_segments(PartitionTable *partitions, int64 log_id, const ServedRing *s
 {
 	Relation segments = open_table(Table::log_segments, AccessShareLock);
 	const BlockNumber pages = RelationGetNumberOfBlocks(segments);
-	TupleTableSlot *slot = table_slot_create(segments, nullptr);
-	ItemPointerData first;
-	ItemPointerData last;
-	TableScanDesc scan;
 	bool marked = false;
-
-	ItemPointerSet(&first, pages - Min(pages, max_pages), FirstOffsetNumber);
-	ItemPointerSet(&last, pages, MaxOffsetNumber);
-	scan = table_beginscan_tidrange(segments, snapshot, &first, &last, SO_NONE);
-	for (int i = 0; i < max_segments && table_scan_getnextslot_tidrange(scan, BackwardScanDirection, slot); i++)
-	{
+	int seen = 0;
+	const auto mark = [&](TupleTableSlot *slot) {
 		PartitionRow row;
 
 		if (partition_find_by_id(partitions, slot_int8(slot, segment_col_partition_id), &row) && row.log_id == log_id)
 			marked |=
 				core::hotlist::mark_ring(hotlist(), served->key, row.partition_id, monotonic_now(), hotlist_listener());
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
+		return ++seen < max_segments;
+	};
+
+	blocks_each(segments, snapshot, pages - Min(pages, max_pages), pages, mark, BackwardScanDirection);
 	table_close(segments, NoLock);
 	return marked;
 }

@@ -5,8 +5,6 @@
  */
 #include "log/pop/ring_floor.h"
 
-#include <utility>
-
 #include "hotlist/sweep.h"
 #include "log/pop/ring_walk.h"
 #include "server/clock.h"

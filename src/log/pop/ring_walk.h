@@ -18,6 +18,17 @@ namespace queen
  */
 bool ring_walk(const QueueRow *queue, const GroupRow *group, const ServedRing *served);
 
+/*
+ * recent_pushes.cpp: a shortcut to the first messages of a wide queue after a restart, before its ring has been walked.
+ */
+
+/*
+ * Mark the partitions whose segments are last in the table. That is only a guess at where messages wait, so the ring
+ * still owes its walk. Returns whether it marked any. Does nothing if no walk is owed, if the walk is short, or if this
+ * backend has just tried it for the ring.
+ */
+bool mark_recent_pushes(const QueueRow *queue, const ServedRing *served);
+
 } // namespace queen
 
 #endif

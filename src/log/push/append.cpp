@@ -14,6 +14,7 @@
 #include "log/segments/tail_lock.h"
 #include "server/clock_steps.h"
 #include "server/tables/relations.h"
+#include "server/tables/rewrites.h"
 
 namespace queen
 {
@@ -78,7 +79,7 @@ open_search(Appender *appender)
 	index_scan_open_dirty(&appender->tail, appender->segments, appender->segments_index);
 	index_scan_open(&appender->start, appender->starts, appender->starts_index,
 					SnapshotAny); /* replaced before each use */
-	queue_table_open(&appender->queues, AccessShareLock);
+	lock_tables({Table::queues});
 	appender->can_search = true;
 	MemoryContextSwitchTo(caller);
 }
@@ -86,7 +87,6 @@ open_search(Appender *appender)
 void
 close_search(Appender *appender)
 {
-	queue_table_close(&appender->queues);
 	index_scan_close(&appender->start);
 	index_scan_close(&appender->tail);
 	index_close(appender->segments_index, NoLock);
@@ -204,7 +204,7 @@ look_for_drop(Appender *appender, const FlushTarget *target, const Tail *tail, T
 	Assert(holds_partition_lock(target->known.partition_id));
 	if (tail->base == log_start_deleted)
 		return LogState::gone;
-	return queue_log_state(&appender->queues, target->known.queue_id, target->known.log_id, changer);
+	return queue_log_state(target->known.queue_id, target->known.log_id, changer);
 }
 
 Append

@@ -29,7 +29,6 @@ struct Appender
 	Relation starts_index;
 	IndexScan tail;	 /* dirty */
 	IndexScan start; /* of log_starts, with a new snapshot each time */
-	QueueTable queues;
 };
 
 void appender_open(Appender *appender);

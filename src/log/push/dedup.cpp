@@ -74,7 +74,6 @@ raise_key_locked(const KeyPartition *partition)
 			 "a dedup_key of partition \"%s\" of queue \"%s\" is being pushed by a transaction that is still running",
 			 name_to_cstring(partition->name), name_to_cstring(partition->queue)),
 		 errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout), errhint("Try again.")));
-	pg_unreachable();
 }
 
 /* Release the pages that the table's scan has pinned: they could be neither pruned nor vacuumed. */
@@ -296,7 +295,6 @@ raise_duplicate(const char *queue_name, const char *partition_name, const char *
 						: errdetail("%s: message %s was pushed with the same key at %s.", what,
 									uuid_text(owner->message_id), timestamptz_to_str(owner->pushed_at)),
 					errhint("With the queue's option dedup set to \"drop\" duplicates are dropped silently.")));
-	pg_unreachable();
 }
 
 } // namespace queen

@@ -5,8 +5,6 @@
  */
 #include "log/push/dedup_lookup.h"
 
-#include <algorithm>
-
 #include "log/catalog/partitions.h"
 #include "log/push/dedup_runs.h"
 #include "log/push/known_names.h"

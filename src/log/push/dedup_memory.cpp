@@ -8,7 +8,6 @@
 
 #include "core/key_summary.h"
 #include "server/clock.h"
-#include "server/memory/shared_memory.h"
 #include "server/settings.h"
 
 namespace queen
@@ -355,14 +354,8 @@ find_candidates(const Entry *entry, std::span<SoughtKey> keys, TimestampTz cutof
 
 } // namespace
 
-void
-key_memory_init()
-{
-	static constinit const SharedPart part = {"queen dedup keys", 0,	  lay_out, attach_to<shared_keys>,
-											  forget_database,	  measure};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart key_memory_shared_part = {"queen dedup keys", 0,		 lay_out, attach_to<shared_keys>,
+													 forget_database,	 measure};
 
 KeyCoverage
 key_memory_find(const KeyPartition *partition, std::span<SoughtKey> keys, LocalArray<RunCandidate> *candidates)

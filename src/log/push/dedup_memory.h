@@ -9,12 +9,12 @@
 
 #include "log/push/dedup.h"
 #include "server/memory/containers.h"
+#include "server/memory/shared_memory.h"
 
 namespace queen
 {
 
-/* Called once by _PG_init. */
-void key_memory_init();
+extern const SharedPart key_memory_shared_part;
 
 /* What the memory knows about a partition's keys within the window. */
 struct KeyCoverage

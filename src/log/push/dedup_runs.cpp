@@ -6,8 +6,6 @@
  */
 #include "log/push/dedup_runs.h"
 
-#include <algorithm>
-
 #include "server/calls/uuids.h"
 #include "server/transactions/locks.h"
 

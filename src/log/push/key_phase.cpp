@@ -5,10 +5,9 @@
  */
 #include "log/push/key_phase.h"
 
-#include <algorithm>
-
 #include "log/push/dedup_runs.h"
 #include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
 
 namespace queen
 {
@@ -102,19 +101,18 @@ struct Taker
 		if (count == 0)
 			return;
 
-		MemoryContext caller = MemoryContextSwitchTo(per_chunk);
-		FlushTarget *target = &targets[chunk->group];
-		KeyPartition partition = {target->known.partition_id,	 target->known.log_id,	 target->known.dedup_window,
-								  target->buffered->queue->name, target->buffered->name, NoLock};
+		with_row_context(per_chunk, [&] {
+			FlushTarget *target = &targets[chunk->group];
+			KeyPartition partition = {target->known.partition_id,	 target->known.log_id,	 target->known.dedup_window,
+									  target->buffered->queue->name, target->buffered->name, NoLock};
 
-		target->keyed = true;
-		take(&dedup, &partition, {chunk, count});
-		for (const SoughtKey &key : std::span(chunk, count))
-			if (key.taken)
-				reject(key, key.owner);
-		count = 0;
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_chunk);
+			target->keyed = true;
+			take(&dedup, &partition, {chunk, count});
+			for (const SoughtKey &key : std::span(chunk, count))
+				if (key.taken)
+					reject(key, key.owner);
+			count = 0;
+		});
 	}
 
 	void

@@ -12,6 +12,7 @@
 #include "server/calls/errors.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
@@ -41,10 +42,9 @@ is_for_later(FunctionCallInfo fcinfo, int key_arg, int delay_arg, int deliver_at
 	if (PG_ARGISNULL(delay_arg) && PG_ARGISNULL(deliver_at_arg))
 		return false;
 	if (!PG_ARGISNULL(key_arg))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("dedup_key cannot be combined with %s", PG_ARGISNULL(delay_arg) ? "deliver_at" : "delay"),
-				 errhint("queen.schedule() takes a timer_key: a second timer with the same key replaces the first.")));
+		raise_invalid(
+			errmsg("dedup_key cannot be combined with %s", PG_ARGISNULL(delay_arg) ? "deliver_at" : "delay"),
+			errhint("queen.schedule() takes a timer_key: a second timer with the same key replaces the first."));
 	return true;
 }
 
@@ -140,9 +140,8 @@ batch_headers_argument(FunctionCallInfo fcinfo, int argno, uint32 messages, bool
 	if (!JB_ROOT_IS_ARRAY(headers) || JB_ROOT_IS_SCALAR(headers))
 		return headers_traced(headers_argument(fcinfo, argno));
 	if (JB_ROOT_COUNT(headers) != messages)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("headers has %u elements for %u messages", JB_ROOT_COUNT(headers), messages),
-						errhint("Give one object for all messages, or an array with an object or null for each.")));
+		raise_invalid(errmsg("headers has %u elements for %u messages", JB_ROOT_COUNT(headers), messages),
+					  errhint("Give one object for all messages, or an array with an object or null for each."));
 	*one_each = true;
 	return headers;
 }
@@ -158,8 +157,8 @@ own_headers(JsonbIterator **elements, uint32 i)
 		return headers_traced(nullptr);
 	own = JsonbValueToJsonb(&value);
 	if (!JB_ROOT_IS_OBJECT(own))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("headers element %u must be a JSON object", i),
-						errhint("Give one object for all messages, or an array with an object or null for each.")));
+		raise_invalid(errmsg("headers element %u must be a JSON object", i),
+					  errhint("Give one object for all messages, or an array with an object or null for each."));
 	return headers_traced(own);
 }
 
@@ -235,20 +234,19 @@ SQL_FUNCTION(queen_push_batch)
 	for (uint32 i = 0; i < count; i++)
 	{
 		JsonbValue value = elements_next(&elements);
-		MemoryContext caller = MemoryContextSwitchTo(per_message);
-		core::ByteView message = jsonb_content(&value);
-		const Jsonb *message_headers =
-			one_each ? headers_with_producer(own_headers(&headers_elements, i), record_producer) : headers;
-		core::Uuid id;
-		Name key;
-		const bool keyed = keys != nullptr && batch_key_next(&keys_elements, i, &key);
+		with_row_context(per_message, [&] {
+			core::ByteView message = jsonb_content(&value);
+			const Jsonb *message_headers =
+				one_each ? headers_with_producer(own_headers(&headers_elements, i), record_producer) : headers;
+			core::Uuid id;
+			Name key;
+			const bool keyed = keys != nullptr && batch_key_next(&keys_elements, i, &key);
 
-		if (!keyed || !push_is_duplicate(&lookups[i], key, &id))
-			id = push_message(target, ms, false, message_headers, message.data(), message.size(),
-							  keyed ? &lookups[i].key : nullptr);
-		put_row(fcinfo, {(const pg_uuid_t *) id.bytes});
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_message);
+			if (!keyed || !push_is_duplicate(&lookups[i], key, &id))
+				id = push_message(target, ms, false, message_headers, message.data(), message.size(),
+								  keyed ? &lookups[i].key : nullptr);
+			put_row(fcinfo, {(const pg_uuid_t *) id.bytes});
+		});
 		CHECK_FOR_INTERRUPTS();
 	}
 	push_write_through();

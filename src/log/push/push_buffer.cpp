@@ -5,8 +5,6 @@
  */
 #include "log/push/push_buffer.h"
 
-#include <algorithm>
-
 #include "queue/node.h"
 #include "server/memory/containers.h"
 #include "server/settings.h"

@@ -61,9 +61,8 @@ batch_arguments(FunctionCallInfo fcinfo)
 	batch.keys = array_argument(fcinfo, arg_dedup_keys, "dedup_keys", &batch.contents);
 	batch.partition = name_argument(fcinfo, arg_partition, "partition");
 	if (has_argument(fcinfo, arg_dedup_window))
-		batch.window_ms = (uint32) (interval_in_range(PG_GETARG_INTERVAL_P(arg_dedup_window), "dedup_window", 1000,
-													  max_dedup_window) /
-									1000);
+		batch.window_ms =
+			(uint32) (interval_argument(fcinfo, arg_dedup_window, "dedup_window", 1000, max_dedup_window) / 1000);
 	return batch;
 }
 

@@ -11,7 +11,6 @@
 #include "message/encryption.h"
 #include "queue/node.h"
 #include "queue/quotas.h"
-#include "server/calls/uuids.h"
 #include "server/settings.h"
 #include "server/tables/altered_tables.h"
 #include "server/tables/relations.h"

@@ -5,9 +5,8 @@
  */
 #include "log/push/segment_builder.h"
 
-#include <algorithm>
-
 #include "queue/event_counts.h"
+#include "server/memory/row_context.h"
 #include "server/settings.h"
 #include "server/transactions/timed_wait.h"
 
@@ -92,14 +91,11 @@ append_somewhere(SegmentBuilder *builder, Datum blob)
 void
 finish_segment(SegmentBuilder *builder)
 {
-	MemoryContext caller;
-
 	if (builder->count == 0)
 		return;
-	caller = MemoryContextSwitchTo(builder->scratch);
-	append_somewhere(builder, segment_blob({builder->frames, builder->count}, builder->target->known.compression));
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(builder->scratch);
+	with_row_context(builder->scratch, [&] {
+		append_somewhere(builder, segment_blob({builder->frames, builder->count}, builder->target->known.compression));
+	});
 	builder->count = 0;
 	builder->raw = 0;
 	builder->content = 0;

@@ -6,7 +6,6 @@
 
 #include "core/segment.h"
 #include "log/push/append.h"
-#include "log/push/push_buffer.h"
 #include "log/push/targets.h"
 #include "server/pg.h"
 

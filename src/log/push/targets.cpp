@@ -28,7 +28,6 @@ refuse_creation(const char *what, Name name)
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 			 errmsg("cannot PREPARE a transaction that creates %s \"%s\" by a push", what, name_to_cstring(name)),
 			 errhint("Push to it once in a transaction of its own, or commit in one phase.")));
-	pg_unreachable();
 }
 
 /* Consecutive targets of one queue, some of which are not cached. */
@@ -61,15 +60,12 @@ struct Resolver
 void
 read_queue(const Resolver *resolver, BufferedQueue *queue, QueueRun *run)
 {
-	QueueTable queues;
 	QueueRow row;
 
-	queue_table_open(&queues, RowExclusiveLock);
 	if (queue->is_captured || !resolver->preparing)
-		queue_ensure(&queues, &queue->tenant, queue->name, queue->may_create, &row);
-	else if (!queue_find(&queues, &queue->tenant, queue->name, &row))
+		queue_ensure(&queue->tenant, queue->name, queue->may_create, &row);
+	else if (!queue_find(&queue->tenant, queue->name, &row))
 		refuse_creation("queue", queue->name);
-	queue_table_close(&queues);
 	queue_check_kind(&row, QueueKind::log, hint_for_push);
 	if (queue->begins_encrypted)
 		(void) encryption_begin(&queue->tenant, queue->name);
@@ -97,7 +93,6 @@ start_partitions(Oid install_id, const KnownName *queue, const LocalArray<int64>
 {
 	LogStart common;
 	LogStart start;
-	QueueTable queues;
 	TransactionId changer;
 
 	/* read only now: until our rows were inserted, partitions of these names may have been deleted */
@@ -113,11 +108,9 @@ start_partitions(Oid install_id, const KnownName *queue, const LocalArray<int64>
 	if (!TailCache::exists())
 		return;
 	/* a drop that begins after this check finds the rows and evicts the tails; an earlier one may have missed them */
-	queue_table_open(&queues, AccessShareLock);
-	if (queue_log_state(&queues, queue->queue_id, queue->log_id, &changer) != LogState::alive)
+	if (queue_log_state(queue->queue_id, queue->log_id, &changer) != LogState::alive)
 		for (const int64 partition_id : created)
 			tail_put_new(install_id, partition_id, {no_tail});
-	queue_table_close(&queues);
 }
 
 void

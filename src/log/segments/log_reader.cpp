@@ -262,18 +262,12 @@ log_surely_empty_after(SegmentTable *segments, int64 partition_id, int64 offset)
 bool
 log_newest(SegmentTable *segments, int64 partition_id, TimestampTz *created_at, int64 *end)
 {
-	IndexScan scan;
-	bool found;
+	const auto read = [&](TupleTableSlot *slot) {
+		*created_at = slot_int8(slot, segment_col_created_at);
+		*end = slot_int8(slot, segment_col_end_offset);
+	};
 
-	index_scan_open(&scan, segments->table, segments->index);
-	found = index_scan_first(&scan, {partition_id}, BackwardScanDirection);
-	if (found)
-	{
-		*created_at = slot_int8(scan.slot, segment_col_created_at);
-		*end = slot_int8(scan.slot, segment_col_end_offset);
-	}
-	index_scan_close(&scan);
-	return found;
+	return find_row(segments->table, segments->index, {partition_id}, read, nullptr, BackwardScanDirection);
 }
 
 int64

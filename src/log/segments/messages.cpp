@@ -8,6 +8,7 @@
 #include "message/json_text.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
 
 namespace queen
 {
@@ -92,48 +93,47 @@ void
 message_sink_put(MessageSink *sink, const MessageOrigin *origin, int64 offset, TimestampTz enqueued_at,
 				 const core::Frame *frame)
 {
-	MemoryContext caller = MemoryContextSwitchTo(sink->per_row);
-	Datum values[message_cols] = {};
-	bool nulls[message_cols] = {};
-	FrameDatums parts;
+	with_row_context(sink->per_row, [&] {
+		Datum values[message_cols] = {};
+		bool nulls[message_cols] = {};
+		FrameDatums parts;
 
-	frame_datums(frame, &parts);
-	values[col_queue] = CStringGetTextDatum(origin->queue);
-	values[col_partition] = CStringGetTextDatum(origin->partition);
-	values[col_msg_offset] = Int64GetDatum(offset);
-	values[col_message_id] = parts.message_id;
-	values[col_message] = parts.message;
-	nulls[col_message] = parts.message_null;
-	values[col_payload] = parts.payload;
-	nulls[col_payload] = parts.payload_null;
-	values[col_headers] = parts.headers;
-	nulls[col_headers] = parts.headers_null;
-	values[col_enqueued_at] = TimestampTzGetDatum(enqueued_at);
-	nulls[col_attempt] = origin->attempt == 0;
-	values[col_attempt] = Int32GetDatum(origin->attempt);
-	nulls[col_consumer_group] = origin->consumer_group == nullptr;
-	if (origin->consumer_group != nullptr)
-		values[col_consumer_group] = CStringGetTextDatum(origin->consumer_group);
-	nulls[col_message_lease] = nulls[col_message_lease_until] = origin->lease == nullptr;
-	if (origin->lease != nullptr)
-	{
-		values[col_message_lease] = uuid_to_datum(*origin->lease);
-		values[col_message_lease_until] = TimestampTzGetDatum(origin->lease_until);
-	}
+		frame_datums(frame, &parts);
+		values[col_queue] = CStringGetTextDatum(origin->queue);
+		values[col_partition] = CStringGetTextDatum(origin->partition);
+		values[col_msg_offset] = Int64GetDatum(offset);
+		values[col_message_id] = parts.message_id;
+		values[col_message] = parts.message;
+		nulls[col_message] = parts.message_null;
+		values[col_payload] = parts.payload;
+		nulls[col_payload] = parts.payload_null;
+		values[col_headers] = parts.headers;
+		nulls[col_headers] = parts.headers_null;
+		values[col_enqueued_at] = TimestampTzGetDatum(enqueued_at);
+		nulls[col_attempt] = origin->attempt == 0;
+		values[col_attempt] = Int32GetDatum(origin->attempt);
+		nulls[col_consumer_group] = origin->consumer_group == nullptr;
+		if (origin->consumer_group != nullptr)
+			values[col_consumer_group] = CStringGetTextDatum(origin->consumer_group);
+		nulls[col_message_lease] = nulls[col_message_lease_until] = origin->lease == nullptr;
+		if (origin->lease != nullptr)
+		{
+			values[col_message_lease] = uuid_to_datum(*origin->lease);
+			values[col_message_lease_until] = TimestampTzGetDatum(origin->lease_until);
+		}
 
-	if (sink->sort.state == nullptr)
-		tuplestore_putvalues(sink->rsinfo->setResult, sink->rsinfo->setDesc, values, nulls);
-	else
-	{
-		ResourceOwner owner = CurrentResourceOwner;
+		if (sink->sort.state == nullptr)
+			tuplestore_putvalues(sink->rsinfo->setResult, sink->rsinfo->setDesc, values, nulls);
+		else
+		{
+			ResourceOwner owner = CurrentResourceOwner;
 
-		/* unlike a tuplestore, a sort does not remember who is to own its files */
-		CurrentResourceOwner = sink->owner;
-		sink->sort.put(values, nulls);
-		CurrentResourceOwner = owner;
-	}
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(sink->per_row);
+			/* unlike a tuplestore, a sort does not remember who is to own its files */
+			CurrentResourceOwner = sink->owner;
+			sink->sort.put(values, nulls);
+			CurrentResourceOwner = owner;
+		}
+	});
 }
 
 void

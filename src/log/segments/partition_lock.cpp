@@ -82,7 +82,6 @@ raise_partition_locked(const char *partition, const char *queue)
 			(errcode(errcode_flush_timeout),
 			 errmsg("could not lock partition \"%s\" of queue \"%s\"", partition, queue),
 			 errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout), errhint("Try again.")));
-	pg_unreachable();
 }
 
 } // namespace queen

@@ -28,17 +28,13 @@ find_span(const LogPositions *positions, int64 partition_id, StrategyNumber op, 
 		  Span *span)
 {
 	const bool backward = op == key_below || op == key_up_to;
-	IndexScan scan;
-	bool found;
+	const auto read = [&](TupleTableSlot *slot) {
+		*span = {slot_int8(slot, segment_col_base_offset), slot_int8(slot, segment_col_end_offset),
+				 slot_int8(slot, segment_col_created_at), segment_time(slot)};
+	};
 
-	index_scan_open(&scan, positions->segments->table, positions->segments->index, snapshot);
-	found =
-		index_scan_first(&scan, {partition_id, {op, offset}}, backward ? BackwardScanDirection : ForwardScanDirection);
-	if (found)
-		*span = {slot_int8(scan.slot, segment_col_base_offset), slot_int8(scan.slot, segment_col_end_offset),
-				 slot_int8(scan.slot, segment_col_created_at), segment_time(scan.slot)};
-	index_scan_close(&scan);
-	return found;
+	return find_row(positions->segments->table, positions->segments->index, {partition_id, {op, offset}}, read,
+					snapshot, backward ? BackwardScanDirection : ForwardScanDirection);
 }
 
 /* Does the snapshot see the segment in the slot, or its version from before queen.erase rewrote it? */
@@ -47,7 +43,7 @@ is_seen(const LogPositions *positions, int64 partition_id, TupleTableSlot *slot,
 {
 	Span span;
 
-	return row_is_visible(positions->segments->table, slot, snapshot) ||
+	return table_tuple_satisfies_snapshot(positions->segments->table, slot, snapshot) ||
 		   find_span(positions, partition_id, BTEqualStrategyNumber, slot_int8(slot, segment_col_base_offset), snapshot,
 					 &span);
 }

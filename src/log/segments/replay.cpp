@@ -5,8 +5,6 @@
  */
 #include "log/segments/replay.h"
 
-#include <string_view>
-
 #include "log/segments/starts.h"
 #include "message/dead_letters.h"
 #include "message/json_text.h"

@@ -6,9 +6,8 @@
  */
 #include "log/segments/log_reader.h"
 
-#include <utility>
-
 #include "message/json_text.h"
+#include "server/calls/json.h"
 
 namespace queen
 {
@@ -195,11 +194,8 @@ headers_list_group(Jsonb *headers, const char *header, const char *consumer_grou
 {
 	JsonbValue address;
 	JsonbValue groups;
-	JsonbValue group;
+	JsonbValue group = json_string_value(name_from_cstring(consumer_group));
 
-	group.type = jbvString;
-	group.val.string.val = const_cast<char *>(consumer_group);
-	group.val.string.len = (int) strlen(consumer_group);
 	return getKeyJsonValueFromContainer(&headers->root, header, (int) strlen(header), &address) != nullptr &&
 		   address.type == jbvBinary && JsonContainerIsObject(address.val.binary.data) &&
 		   getKeyJsonValueFromContainer(address.val.binary.data, "consumer_groups", 15, &groups) != nullptr &&

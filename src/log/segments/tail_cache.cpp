@@ -9,8 +9,6 @@
  */
 #include "log/segments/tail_cache.h"
 
-#include <algorithm>
-
 #include "core/secret_hash.h"
 #include "server/clock.h"
 #include "server/memory/shared_memory.h"

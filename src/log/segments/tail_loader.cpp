@@ -11,6 +11,7 @@
 #include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
 #include "queue/queues.h"
+#include "server/tables/rewrites.h"
 #include "server/transactions/locks.h"
 
 namespace queen
@@ -81,12 +82,12 @@ void
 tails_load(const EndsWalk *walk, int64 queue_id, NamingPermit permit)
 {
 	const Oid install_id = RelationGetRelid(walk->positions->segments->table);
-	QueueTable queues;
 
 	/* SQL that inserts segments holds a conflicting lock */
 	if (!permit.granted || !ConditionalLockRelationOid(install_id, RowExclusiveLock))
 		return;
-	queue_table_open(&queues, AccessShareLock);
+	/* before any partition is locked */
+	lock_tables({Table::queues});
 	for (Size next = 0; next < walk->page.size();)
 	{
 		Owned owned[max_owned];
@@ -108,7 +109,7 @@ tails_load(const EndsWalk *walk, int64 queue_id, NamingPermit permit)
 		if (count == 0)
 			break;
 		search_tails(walk->positions, {owned, count});
-		alive = queue_log_state(&queues, queue_id, walk->log_id, &changer) == LogState::alive;
+		alive = queue_log_state(queue_id, walk->log_id, &changer) == LogState::alive;
 		for (const Owned &partition : std::span(owned, count))
 		{
 			if (alive && partition.tail.base != log_start_deleted)
@@ -116,7 +117,6 @@ tails_load(const EndsWalk *walk, int64 queue_id, NamingPermit permit)
 			partition_unlock(partition.row->partition_id);
 		}
 	}
-	queue_table_close(&queues);
 	UnlockRelationOid(install_id, RowExclusiveLock);
 }
 

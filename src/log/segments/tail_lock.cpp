@@ -9,7 +9,6 @@
 #include "log/segments/tail_lock.h"
 
 #include "server/clock.h"
-#include "server/memory/shared_memory.h"
 #include "server/settings.h"
 #include "server/transactions/xact.h"
 
@@ -180,14 +179,8 @@ wait_for_lock(Request *request, int64 start)
 
 } // namespace
 
-void
-tail_lock_init()
-{
-	static constinit const SharedPart part = {"queen tail locks",	   0,		lay_out_locks,
-											  attach_to<lock_buckets>, nullptr, measure_locks};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart tail_lock_shared_part = {"queen tail locks",		 0,		  lay_out_locks,
+													attach_to<lock_buckets>, nullptr, measure_locks};
 
 bool
 tail_lock(int64 partition_id)
@@ -254,7 +247,7 @@ holds_any_tail_lock()
 }
 
 void
-tail_lock_each_blocking(void (*visit)(int64 partition_id, TransactionId holder, void *arg), void *arg)
+tail_lock_each_blocking(FunctionRef<void(int64 partition_id, TransactionId holder)> visit)
 {
 	struct Blocking
 	{
@@ -281,7 +274,7 @@ tail_lock_each_blocking(void (*visit)(int64 partition_id, TransactionId holder, 
 		}
 		SpinLockRelease(&bucket.mutex);
 		for (int i = 0; i < count; i++)
-			visit(found[i].partition_id, found[i].holder, arg);
+			visit(found[i].partition_id, found[i].holder);
 	}
 	pfree(found);
 }

@@ -10,13 +10,14 @@
 #ifndef QUEEN_LOG_SEGMENTS_TAIL_LOCK_H
 #define QUEEN_LOG_SEGMENTS_TAIL_LOCK_H
 
+#include "server/function_ref.h"
+#include "server/memory/shared_memory.h"
 #include "server/pg.h"
 
 namespace queen
 {
 
-/* Called once by _PG_init. */
-void tail_lock_init();
+extern const SharedPart tail_lock_shared_part;
 
 /* Returns false after queen.flush_timeout. Without preload there are no tails, and it succeeds at once. */
 bool tail_lock(int64 partition_id);
@@ -29,7 +30,7 @@ bool holds_tail_lock(int64 partition_id);
 bool holds_any_tail_lock();
 
 /* Call visit for each lock in this database for which a process has waited unusually long. holder may be invalid. */
-void tail_lock_each_blocking(void (*visit)(int64 partition_id, TransactionId holder, void *arg), void *arg);
+void tail_lock_each_blocking(FunctionRef<void(int64 partition_id, TransactionId holder)> visit);
 
 } // namespace queen
 

@@ -38,7 +38,6 @@ raise_dropped_function(FunctionCallInfo fcinfo)
 
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_FUNCTION), errmsg("function queen.%s() has been removed", name),
 					successor != nullptr ? errhint("Call queen.%s() instead.", successor) : 0));
-	pg_unreachable();
 }
 
 #define DROPPED_FUNCTION(name)          \

@@ -14,7 +14,6 @@ void
 raise_null_argument(const char *what)
 {
 	ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("%s must not be null", what)));
-	pg_unreachable();
 }
 
 /* The length of the control character at byte i, or 0. In UTF-8, that includes U+0080 to U+009F. */
@@ -56,8 +55,7 @@ name_from_text(const text *value, const char *what)
 	Name name = {VARDATA_ANY(value), (int) VARSIZE_ANY_EXHDR(value)};
 
 	if (name.size == 0)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s must not be empty", what),
-						errhint("A name has 1 to %d bytes.", max_name_bytes)));
+		raise_invalid(errmsg("%s must not be empty", what), errhint("A name has 1 to %d bytes.", max_name_bytes));
 	if (name.size > max_name_bytes)
 		ereport(ERROR,
 				(errcode(ERRCODE_NAME_TOO_LONG), errmsg("%s \"%s\" is too long", what, printable(name)),
@@ -67,10 +65,9 @@ name_from_text(const text *value, const char *what)
 		unsigned char c = (unsigned char) name.data[i];
 
 		if (control_length(name, i) > 0)
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("%s \"%s\" contains a control character", what, printable(name)),
-					 errdetail("Byte %d is 0x%02x.", i + 1, c), errhint("Any other character is allowed in a name.")));
+			raise_invalid(errmsg("%s \"%s\" contains a control character", what, printable(name)),
+						  errdetail("Byte %d is 0x%02x.", i + 1, c),
+						  errhint("Any other character is allowed in a name."));
 	}
 	return name;
 }
@@ -78,8 +75,7 @@ name_from_text(const text *value, const char *what)
 Name
 name_argument(FunctionCallInfo fcinfo, int argno, const char *what)
 {
-	if (PG_ARGISNULL(argno))
-		raise_null_argument(what);
+	require_argument(fcinfo, argno, what);
 	return name_from_text(PG_GETARG_TEXT_PP(argno), what);
 }
 
@@ -94,12 +90,11 @@ count_argument(FunctionCallInfo fcinfo, int argno, const char *what, int64 least
 {
 	int32 value;
 
-	if (PG_ARGISNULL(argno))
-		raise_null_argument(what);
+	require_argument(fcinfo, argno, what);
 	value = PG_GETARG_INT32(argno);
 	if (value < least || value > most)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s %d is out of range", what, value),
-						errhint("The value must be between %lld and %lld.", (long long) least, (long long) most)));
+		raise_invalid(errmsg("%s %d is out of range", what, value),
+					  errhint("The value must be between %lld and %lld.", (long long) least, (long long) most));
 	return value;
 }
 
@@ -136,12 +131,43 @@ interval_in_range(const Interval *interval, const char *what, int64 least, int64
 	{
 		Interval copy = *interval;
 
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("%s \"%s\" is out of range", what,
-							   DatumGetCString(DirectFunctionCall1(interval_out, IntervalPGetDatum(&copy)))),
-						errhint("The value must be between %s and %s.", interval_text(least), interval_text(most))));
+		raise_invalid(errmsg("%s \"%s\" is out of range", what,
+							 DatumGetCString(DirectFunctionCall1(interval_out, IntervalPGetDatum(&copy)))),
+					  errhint("The value must be between %s and %s.", interval_text(least), interval_text(most)));
 	}
 	return total;
+}
+
+int64
+interval_argument(FunctionCallInfo fcinfo, int argno, const char *what, int64 least, int64 most)
+{
+	require_argument(fcinfo, argno, what);
+	return interval_in_range(PG_GETARG_INTERVAL_P(argno), what, least, most);
+}
+
+ArrayElements
+array_elements(ArrayType *array)
+{
+	ArrayElements elements;
+	int16 length;
+	bool by_value;
+	char alignment;
+
+	get_typlenbyvalalign(ARR_ELEMTYPE(array), &length, &by_value, &alignment);
+	deconstruct_array(array, ARR_ELEMTYPE(array), length, by_value, alignment, &elements.values, &elements.nulls,
+					  &elements.count);
+	return elements;
+}
+
+std::span<Datum>
+elements_argument(FunctionCallInfo fcinfo, int argno, const char *what)
+{
+	require_argument(fcinfo, argno, what);
+	const auto [values, nulls, count] = array_elements(PG_GETARG_ARRAYTYPE_P(argno));
+
+	if (std::count(nulls, nulls + count, true) > 0)
+		raise_null_argument(psprintf("an element of %s", what));
+	return {values, (Size) count};
 }
 
 } // namespace queen

@@ -6,8 +6,6 @@
 #ifndef QUEEN_SERVER_CALLS_ERRORS_H
 #define QUEEN_SERVER_CALLS_ERRORS_H
 
-#include <string_view>
-
 #include "server/pg.h"
 
 namespace queen
@@ -19,6 +17,10 @@ inline constexpr int errcode_counts_drifted = MAKE_SQLSTATE('Q', 'N', '0', '0', 
 inline constexpr int errcode_state_drifted = MAKE_SQLSTATE('Q', 'N', '0', '0', '4');
 inline constexpr int errcode_wrong_node = MAKE_SQLSTATE('Q', 'N', '0', '0', '5');
 inline constexpr int errcode_unknown_on_node = MAKE_SQLSTATE('Q', 'N', '0', '0', '6');
+
+/* The two most common errors. Their arguments are those of ereport, without the level and the code. */
+#define raise_invalid(...) ereport(ERROR, errcode(ERRCODE_INVALID_PARAMETER_VALUE), __VA_ARGS__)
+#define raise_wrong_state(...) ereport(ERROR, errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), __VA_ARGS__)
 
 /* Longest name of a queue, partition, group or key, in bytes of the server's encoding. */
 inline constexpr int max_name_bytes = 255;
@@ -71,6 +73,26 @@ int64 max_rows_argument(FunctionCallInfo fcinfo, int argno);
 /* Raise 22004: what ("queue", "lease", …) must not be null. */
 [[noreturn]] void raise_null_argument(const char *what);
 
+inline void
+require_argument(FunctionCallInfo fcinfo, int argno, const char *what)
+{
+	if (PG_ARGISNULL(argno))
+		raise_null_argument(what);
+}
+
+/* The elements of an array of any dimension. Those that are passed by reference point into it. */
+struct ArrayElements
+{
+	Datum *values;
+	bool *nulls;
+	int count;
+};
+
+ArrayElements array_elements(ArrayType *array);
+
+/* The same for an argument. Raises 22004 if it, or one of its elements, is null. */
+std::span<Datum> elements_argument(FunctionCallInfo fcinfo, int argno, const char *what);
+
 /*
  * Get an argument that is a name: not null (22004), not empty, without control characters (22023), and at most 255
  * bytes long (42622). Error messages call the argument what, and show its escaped value.
@@ -91,6 +113,9 @@ int64 count_argument(FunctionCallInfo fcinfo, int argno, const char *what, int64
  * intervals when it is not (22023). Infinite and overflowing intervals are out of range.
  */
 int64 interval_in_range(const Interval *interval, const char *what, int64 least, int64 most);
+
+/* The same for an argument, which must not be null (22004). */
+int64 interval_argument(FunctionCallInfo fcinfo, int argno, const char *what, int64 least, int64 most);
 
 /* Microseconds as PostgreSQL prints an interval, palloc'ed. */
 char *interval_text(int64 microseconds);

@@ -5,6 +5,7 @@
 #define QUEEN_SERVER_CALLS_JSON_H
 
 #include "server/calls/clipping.h"
+#include "server/calls/errors.h"
 
 namespace queen
 {
@@ -42,6 +43,56 @@ jsonb_member(Jsonb *object, const char *key)
 	if (object == nullptr || !JB_ROOT_IS_OBJECT(object))
 		return nullptr;
 	return getKeyJsonValueFromContainer(&object->root, key, (int) strlen(key), nullptr);
+}
+
+/* A string, in place. Its data is null if the value is missing or of another type. */
+inline Name
+json_string_of(const JsonbValue *value)
+{
+	return value != nullptr && value->type == jbvString ? Name{value->val.string.val, value->val.string.len} : Name{};
+}
+
+inline Name
+jsonb_string(Jsonb *object, const char *key)
+{
+	return json_string_of(jsonb_member(object, key));
+}
+
+/* The same as a terminated copy, or null. */
+inline char *
+jsonb_cstring(Jsonb *object, const char *key)
+{
+	const Name value = jsonb_string(object, key);
+
+	return value.data != nullptr ? name_to_cstring(value) : nullptr;
+}
+
+/* These return otherwise if the value is missing, or no number. */
+inline double
+json_float_of(const JsonbValue *value, double otherwise = 0)
+{
+	if (value == nullptr || value->type != jbvNumeric)
+		return otherwise;
+	return DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric)));
+}
+
+inline int64
+jsonb_integer(Jsonb *object, const char *key, int64 otherwise)
+{
+	const JsonbValue *value = jsonb_member(object, key);
+
+	if (value == nullptr || value->type != jbvNumeric)
+		return otherwise;
+	return DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(value->val.numeric)));
+}
+
+inline JsonbValue
+json_string_value(Name name)
+{
+	JsonbValue value = {jbvString};
+
+	value.val.string = {name.size, const_cast<char *>(name.data)};
+	return value;
 }
 
 inline Jsonb *

@@ -98,11 +98,7 @@ json_value_leniently(std::string_view json)
 	JsonbValue value = {};
 
 	if (json.starts_with('"') && json.find('\\') == std::string_view::npos)
-	{
-		value.type = jbvString;
-		value.val.string.val = const_cast<char *>(json.data()) + 1;
-		value.val.string.len = (int) json.size() - 2;
-	}
+		value = json_string_value({json.data() + 1, (int) json.size() - 2});
 	else if (Jsonb *parsed = json_to_jsonb_leniently(pnstrdup(json.data(), json.size()));
 			 !JsonbExtractScalar(&parsed->root, &value))
 		JsonbToJsonbValue(parsed, &value);

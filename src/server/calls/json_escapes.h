@@ -4,8 +4,6 @@
 #ifndef QUEEN_SERVER_CALLS_JSON_ESCAPES_H
 #define QUEEN_SERVER_CALLS_JSON_ESCAPES_H
 
-#include <string_view>
-
 #include "server/calls/json_split.h"
 #include "server/pg.h"
 

@@ -7,9 +7,7 @@
 
 #include "server/calls/json.h"
 
-#include <algorithm>
 #include <array>
-#include <string_view>
 
 namespace queen
 {
@@ -105,9 +103,7 @@ convert(JsonbValue *value, Oid type)
 								   : DirectFunctionCall1(numeric_int8, NumericGetDatum(value->val.numeric));
 	}
 
-	ereport(ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("value %s has the wrong type", json_excerpt(*value))));
-	pg_unreachable();
+	raise_invalid(errmsg("value %s has the wrong type", json_excerpt(*value)));
 }
 
 [[noreturn]] void
@@ -117,13 +113,10 @@ raise_unknown(std::string_view name, std::span<const JsonField> fields, const ch
 
 	for (Size i = 0; i + 1 < fields.size(); i++)
 		valid = psprintf("%s%s, ", valid, fields[i].name);
-	ereport(ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-			 errmsg("unknown %s \"%.*s\"", what, clipped_length(name.data(), (int) name.size(), 64), name.data()),
-			 fields.empty()		  ? errhint("This function has no %ss.", what)
-			 : fields.size() == 1 ? errhint("The only %s is %s.", what, fields[0].name)
-								  : errhint("Valid %ss are %sand %s.", what, valid, fields.back().name)));
-	pg_unreachable();
+	raise_invalid(errmsg("unknown %s \"%.*s\"", what, clipped_length(name.data(), (int) name.size(), 64), name.data()),
+				  fields.empty()	   ? errhint("This function has no %ss.", what)
+				  : fields.size() == 1 ? errhint("The only %s is %s.", what, fields[0].name)
+									   : errhint("Valid %ss are %sand %s.", what, valid, fields.back().name));
 }
 
 /* Many languages write an empty list or map as null. */
@@ -133,17 +126,6 @@ is_absent(Jsonb *value)
 	JsonbValue scalar;
 
 	return value == nullptr || (JsonbExtractScalar(&value->root, &scalar) && scalar.type == jbvNull);
-}
-
-JsonbValue
-string_value(Name name)
-{
-	JsonbValue value = {};
-
-	value.type = jbvString;
-	value.val.string.val = const_cast<char *>(name.data);
-	value.val.string.len = name.size;
-	return value;
 }
 
 } // namespace
@@ -205,7 +187,7 @@ json_object_read(Jsonb *object, const char *name, std::span<const JsonField> fie
 	else if (JB_ROOT_IS_OBJECT(object))
 		json_fields_read(&object->root, fields, values, what);
 	else
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s must be a JSON object", name)));
+		raise_invalid(errmsg("%s must be a JSON object", name));
 }
 
 std::span<Jsonb *>
@@ -214,7 +196,7 @@ json_array_read(Jsonb *array, const char *name)
 	if (is_absent(array))
 		return {};
 	if (!JB_ROOT_IS_ARRAY(array) || JB_ROOT_IS_SCALAR(array))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s must be a JSON array", name)));
+		raise_invalid(errmsg("%s must be a JSON array", name));
 
 	const std::span elements((Jsonb **) palloc(sizeof(Jsonb *) * JB_ROOT_COUNT(array)), JB_ROOT_COUNT(array));
 	JsonbIterator *iterator = JsonbIteratorInit(&array->root);
@@ -244,10 +226,8 @@ json_option_choice(NullableDatum option, const char *name, std::initializer_list
 			return (int) (&word - words.begin());
 		valid = psprintf("%s%s\"%s\"", valid, *valid == '\0' ? "" : &word + 1 == words.end() ? " and " : ", ", word);
 	}
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("invalid value for option \"%s\": \"%s\"", name, excerpt(value)),
-					errhint("Valid values are %s.", valid)));
-	pg_unreachable();
+	raise_invalid(errmsg("invalid value for option \"%s\": \"%s\"", name, excerpt(value)),
+				  errhint("Valid values are %s.", valid));
 }
 
 int32
@@ -258,16 +238,15 @@ json_option_count(NullableDatum option, const char *name, int32 most, int32 othe
 	if (option.isnull)
 		return otherwise;
 	if (value < 1 || value > most)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("option \"%s\" value %d is out of range", name, value),
-						errhint("The value must be between 1 and %d.", most)));
+		raise_invalid(errmsg("option \"%s\" value %d is out of range", name, value),
+					  errhint("The value must be between 1 and %d.", most));
 	return value;
 }
 
 Jsonb *
 jsonb_with_string(Jsonb *object, const char *key, Name value)
 {
-	JsonbPair pair = {string_value(name_from_cstring(key)), string_value(value)};
+	JsonbPair pair = {json_string_value(name_from_cstring(key)), json_string_value(value)};
 	JsonbValue single = {};
 
 	single.type = jbvObject;

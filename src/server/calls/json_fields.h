@@ -4,8 +4,6 @@
 #ifndef QUEEN_SERVER_CALLS_JSON_FIELDS_H
 #define QUEEN_SERVER_CALLS_JSON_FIELDS_H
 
-#include <string_view>
-
 #include "server/calls/clipping.h"
 #include "server/calls/errors.h"
 #include "server/pg.h"

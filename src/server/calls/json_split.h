@@ -4,9 +4,6 @@
 #ifndef QUEEN_SERVER_CALLS_JSON_SPLIT_H
 #define QUEEN_SERVER_CALLS_JSON_SPLIT_H
 
-#include <algorithm>
-#include <string_view>
-
 namespace queen
 {
 

@@ -5,8 +5,6 @@
  */
 #include "server/calls/json_writer.h"
 
-#include <algorithm>
-
 namespace queen
 {
 

@@ -6,8 +6,6 @@
 #ifndef QUEEN_SERVER_CALLS_JSON_WRITER_H
 #define QUEEN_SERVER_CALLS_JSON_WRITER_H
 
-#include <string_view>
-
 #include "server/pg.h"
 
 namespace queen

@@ -90,6 +90,12 @@ time_or_null(TimestampTz at)
 	return null_if(at == 0, at);
 }
 
+inline Cell
+time_unless_noend(TimestampTz at)
+{
+	return null_if(at == DT_NOEND, at);
+}
+
 /* Add a row to the result of a set-returning function, after InitMaterializedSRF. */
 void put_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells);
 

@@ -37,7 +37,8 @@ sql_call(const char *statement, std::initializer_list<SqlArgument> arguments)
 	}
 	if (SPI_connect() != SPI_OK_CONNECT || SPI_execute_with_args(statement, count, types, values, nulls, false, 0) < 0)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not run \"%s\"", statement)));
-	if (SPI_processed > 0 && (result = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1)) != nullptr)
+	if (SPI_tuptable != nullptr && SPI_processed > 0 &&
+		(result = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1)) != nullptr)
 		result = MemoryContextStrdup(caller, result);
 	SPI_finish();
 	return result;

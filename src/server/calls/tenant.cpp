@@ -3,7 +3,9 @@
  *
  * Raises. Locks: reads pg_db_role_setting when code runs as its owner. Runs in backends and workers.
  */
+#include "server/calls/errors.h"
 #include "server/calls/uuids.h"
+#include "server/catalog_scan.h"
 #include "server/settings.h"
 
 namespace queen
@@ -23,29 +25,16 @@ struct RoleTenant
 
 /* What ALTER ROLE or ALTER DATABASE has set for a database and a role, either of them 0 for all. */
 bool
-find_setting(Relation settings, Oid database, Oid role, pg_uuid_t *tenant)
+find_setting(Oid database, Oid role, pg_uuid_t *tenant)
 {
 	constexpr char prefix[] = "queen.tenant=";
 	constexpr int prefix_size = sizeof(prefix) - 1;
-	ScanKeyData keys[2];
-	SysScanDesc scan;
-	HeapTuple row;
 	bool found = false;
-
-	ScanKeyInit(&keys[0], Anum_pg_db_role_setting_setdatabase, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(database));
-	ScanKeyInit(&keys[1], Anum_pg_db_role_setting_setrole, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(role));
-	scan = systable_beginscan(settings, DbRoleSettingDatidRolidIndexId, true, nullptr, 2, keys);
-	row = systable_getnext(scan);
-	if (HeapTupleIsValid(row))
-	{
+	const auto read = [&](HeapTuple row, TupleDesc columns) {
 		bool isnull;
-		Datum config = heap_getattr(row, Anum_pg_db_role_setting_setconfig, RelationGetDescr(settings), &isnull);
-		Datum *elements = nullptr;
-		int count = 0;
+		Datum config = heap_getattr(row, Anum_pg_db_role_setting_setconfig, columns, &isnull);
+		const auto [elements, nulls, count] = isnull ? ArrayElements{} : array_elements(DatumGetArrayTypeP(config));
 
-		if (!isnull)
-			deconstruct_array(DatumGetArrayTypeP(config), TEXTOID, -1, false, TYPALIGN_INT, &elements, nullptr, &count);
 		for (int i = 0; i < count && !found; i++)
 		{
 			const char *element = TextDatumGetCString(elements[i]);
@@ -54,12 +43,13 @@ find_setting(Relation settings, Oid database, Oid role, pg_uuid_t *tenant)
 				continue;
 			found = true;
 			if (element[prefix_size] != '\0' && !parse_tenant(element + prefix_size, tenant))
-				ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-								errmsg("invalid value for parameter \"queen.tenant\": \"%s\"", element + prefix_size),
-								errdetail("ALTER ROLE or ALTER DATABASE has set it.")));
+				raise_invalid(errmsg("invalid value for parameter \"queen.tenant\": \"%s\"", element + prefix_size),
+							  errdetail("ALTER ROLE or ALTER DATABASE has set it."));
 		}
-	}
-	systable_endscan(scan);
+	};
+
+	catalog_each(DbRoleSettingRelationId, DbRoleSettingDatidRolidIndexId,
+				 {{Anum_pg_db_role_setting_setdatabase, database}, {Anum_pg_db_role_setting_setrole, role}}, read);
 	return found;
 }
 
@@ -71,16 +61,12 @@ tenant_of_role(Oid role)
 
 	if (last.role != role || last.transaction != transaction)
 	{
-		Relation settings = table_open(DbRoleSettingRelationId, AccessShareLock);
-
 		last.role = InvalidOid;
 		last.tenant = {};
 		/* as at a login, the most specific one counts */
-		last.is_set = find_setting(settings, MyDatabaseId, role, &last.tenant) ||
-					  find_setting(settings, InvalidOid, role, &last.tenant) ||
-					  find_setting(settings, MyDatabaseId, InvalidOid, &last.tenant) ||
-					  find_setting(settings, InvalidOid, InvalidOid, &last.tenant);
-		table_close(settings, AccessShareLock);
+		last.is_set = find_setting(MyDatabaseId, role, &last.tenant) || find_setting(InvalidOid, role, &last.tenant) ||
+					  find_setting(MyDatabaseId, InvalidOid, &last.tenant) ||
+					  find_setting(InvalidOid, InvalidOid, &last.tenant);
 		last.transaction = transaction;
 		last.role = role;
 	}
@@ -122,7 +108,6 @@ tenant_of_code(const pg_uuid_t *session, Oid role)
 					errdetail("This code runs with the rights of the role, in a session of that tenant."),
 					errhint("Set queen.tenant for the role with ALTER ROLE, or let it serve all tenants "
 							"with GRANT SET ON PARAMETER queen.tenant.")));
-	pg_unreachable();
 }
 
 /* A superuser may set anything, which does not show that it serves several tenants. */
@@ -178,15 +163,15 @@ setting_tenant(bool required)
 		((InLocalUserIdChange() || InSecurityRestrictedOperation()) && role != GetSessionUserId()))
 		tenant = tenant_of_code(tenant, role);
 	if (required && setting_require_tenant && is_default(tenant))
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen.tenant is not set"),
-						errdetail("queen.require_tenant is on."),
-						errhint("Set queen.tenant for the role with ALTER ROLE, or in the session.")));
+		raise_wrong_state(errmsg("queen.tenant is not set"), errdetail("queen.require_tenant is on."),
+						  errhint("Set queen.tenant for the role with ALTER ROLE, or in the session."));
 	/* otherwise a SET LOCAL that was forgotten, or ran outside of the transaction, would mix the customers' queues */
 	if (const Oid chooser = required && tenant == session ? role_without_chosen_tenant() : InvalidOid)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen.tenant is not set"),
-						errdetail("Role \"%s\" may choose its tenant, and so must.", GetUserNameFromId(chooser, false)),
-						errhint("Run SET LOCAL queen.tenant in the same transaction. The default tenant is "
-								"00000000-0000-0000-0000-000000000000.")));
+		raise_wrong_state(
+			errmsg("queen.tenant is not set"),
+			errdetail("Role \"%s\" may choose its tenant, and so must.", GetUserNameFromId(chooser, false)),
+			errhint("Run SET LOCAL queen.tenant in the same transaction. The default tenant is "
+					"00000000-0000-0000-0000-000000000000."));
 	return tenant;
 }
 

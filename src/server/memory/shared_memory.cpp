@@ -39,8 +39,6 @@ forget_reused_database(ObjectAccessType access, Oid class_id, Oid object_id)
 
 } // namespace
 
-extern "C"
-{
 static void
 queen_shmem_request()
 {
@@ -68,7 +66,6 @@ queen_shmem_startup()
 		parts[i]->attach(memory);
 	}
 	LWLockRelease(AddinShmemInitLock);
-}
 }
 
 void

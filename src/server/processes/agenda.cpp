@@ -6,7 +6,6 @@
 #include "server/processes/agenda.h"
 
 #include "server/clock.h"
-#include "server/memory/shared_memory.h"
 #include "server/settings.h"
 
 namespace queen
@@ -74,13 +73,7 @@ ended(bool)
 
 const TransactionParticipant agenda_participant = {.flush = flush, .ended = ended};
 
-void
-agenda_init()
-{
-	static constinit const SharedPart part = {"queen agendas", 0, lay_out, attach_to<shared>, nullptr, measure};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart agenda_shared_part = {"queen agendas", 0, lay_out, attach_to<shared>, nullptr, measure};
 
 Agenda *
 agenda_of(Oid database)

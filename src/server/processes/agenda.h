@@ -7,9 +7,8 @@
 #ifndef QUEEN_SERVER_PROCESSES_AGENDA_H
 #define QUEEN_SERVER_PROCESSES_AGENDA_H
 
-#include <atomic>
-
 #include "core/turns.h"
+#include "server/memory/shared_memory.h"
 #include "server/transactions/xact.h"
 
 namespace queen
@@ -86,8 +85,7 @@ struct Agenda
 	std::atomic<TransactionId> recording; /* the keeper's transaction that moves counts into the history */
 };
 
-/* Called once by _PG_init. */
-void agenda_init();
+extern const SharedPart agenda_shared_part;
 
 /* These return null if the database has none. agenda_here costs a few loads. */
 Agenda *agenda_of(Oid database);

@@ -6,7 +6,6 @@
 #include "server/processes/client.h"
 
 #include "server/clock.h"
-#include "server/processes/slow_log.h"
 
 /* Declared here because libpq/libpq.h needs the headers of the server's encryption libraries. */
 extern "C"

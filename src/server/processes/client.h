@@ -18,6 +18,11 @@ void client_check();
 /* Wait for the latch or the timeout, and reset the latch. Ends the session if the client disconnects. Raises. */
 void client_sleep(long timeout_ms, uint32 wait_event);
 
+/* ---- slow_log.cpp: a statement is not logged as slow for the time in which it has waited for messages ---- */
+
+/* The current statement has slept for so many microseconds. Raises for memory only. */
+void slow_log_excuse(int64 slept);
+
 } // namespace queen
 
 #endif

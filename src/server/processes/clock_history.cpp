@@ -5,7 +5,6 @@
  */
 #include "server/processes/clock_history.h"
 
-#include "server/memory/shared_memory.h"
 #include "server/processes/agenda.h"
 
 namespace queen
@@ -74,14 +73,8 @@ report_step(int64 moved)
 
 } // namespace
 
-void
-clock_history_init()
-{
-	static constinit const SharedPart part = {"queen clock", sizeof(ClockMemory), lay_out_clock,
-											  attach_to<clock_memory>};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart clock_history_shared_part = {"queen clock", sizeof(ClockMemory), lay_out_clock,
+														attach_to<clock_memory>};
 
 ClockHistory
 clock_history_update()

@@ -8,6 +8,7 @@
 #define QUEEN_SERVER_PROCESSES_CLOCK_HISTORY_H
 
 #include "server/clock_steps.h"
+#include "server/memory/shared_memory.h"
 
 namespace queen
 {
@@ -47,8 +48,7 @@ struct ClockHistory
 	ClockLook before_jump; /* the last look before a large step forward */
 };
 
-/* Called once by _PG_init. */
-void clock_history_init();
+extern const SharedPart clock_history_shared_part;
 
 /* Look at the clock. If it was set since the last look of any process, log that, and call for all keepers. */
 ClockHistory clock_history_update();

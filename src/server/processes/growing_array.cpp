@@ -7,6 +7,7 @@
  */
 #include "server/processes/growing_array.h"
 
+#include "server/calls/errors.h"
 #include "server/clock.h"
 #include "server/transactions/subtransaction.h"
 
@@ -78,8 +79,7 @@ ArrayMapping::catch_up()
 		dsm_segment *segment = dsm_attach(shared->handles[mapped]);
 
 		if (segment == nullptr)
-			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-							errmsg("could not map dynamic shared memory segment")));
+			raise_wrong_state(errmsg("could not map dynamic shared memory segment"));
 		keep_extent(this, segment);
 	}
 }

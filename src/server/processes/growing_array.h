@@ -8,9 +8,6 @@
 #ifndef QUEEN_SERVER_PROCESSES_GROWING_ARRAY_H
 #define QUEEN_SERVER_PROCESSES_GROWING_ARRAY_H
 
-#include <atomic>
-#include <bit>
-
 #include "server/pg.h"
 
 namespace queen

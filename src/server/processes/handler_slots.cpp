@@ -5,7 +5,6 @@
  */
 #include "server/processes/handler_slots.h"
 
-#include <algorithm>
 #include <csignal>
 
 #include "server/calls/clipping.h"

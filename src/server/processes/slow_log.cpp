@@ -1,14 +1,11 @@
 /*
- * slow_log.cpp: leaving waits out of the log of slow statements. See slow_log.h.
+ * slow_log.cpp: leaving waits out of the log of slow statements. See client.h.
  *
  * Moving the statement's start would do, too, but would change statement_timestamp() under a running query.
  *
  * Raises for memory only. No locks. Runs in backends.
  */
-#include "server/processes/slow_log.h"
-
-#include <string_view>
-#include <utility>
+#include "server/processes/client.h"
 
 namespace queen
 {
@@ -73,8 +70,6 @@ note_portal()
 
 } // namespace
 
-extern "C"
-{
 static void
 queen_slow_log(ErrorData *line)
 {
@@ -83,7 +78,6 @@ queen_slow_log(ErrorData *line)
 		line->output_to_server = false;
 	else if (log_hook_before != nullptr)
 		log_hook_before(line);
-}
 }
 
 void

@@ -4,8 +4,8 @@
  * Raises. Locks: queen_internal.lock_grants() takes ShareRowExclusiveLock on queen.queue_grants. Runs in backends.
  */
 #include "server/calls/call_site.h"
-#include "server/calls/errors.h"
 #include "server/calls/json_fields.h"
+#include "server/calls/sql_call.h"
 #include "server/rights/rights.h"
 
 namespace queen
@@ -13,28 +13,6 @@ namespace queen
 
 namespace
 {
-
-/* Run a statement whose parameters are texts. */
-void
-run_statement(const char *statement, std::initializer_list<NullableDatum> parameters)
-{
-	constexpr int max_parameters = 6;
-	Oid types[max_parameters];
-	Datum values[max_parameters];
-	char nulls[max_parameters];
-	int count = 0;
-
-	Assert(parameters.size() <= max_parameters);
-	for (const NullableDatum &parameter : parameters)
-	{
-		types[count] = TEXTOID;
-		values[count] = parameter.value;
-		nulls[count++] = parameter.isnull ? 'n' : ' ';
-	}
-	if (SPI_connect() != SPI_OK_CONNECT || SPI_execute_with_args(statement, count, types, values, nulls, false, 0) < 0)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not execute \"%s\"", statement)));
-	SPI_finish();
-}
 
 /* Pass a call of grant_RIGHT or revoke_RIGHT on to a function that takes the arguments of change_rights(). */
 Datum
@@ -45,7 +23,9 @@ change_right(FunctionCallInfo fcinfo, const char *target)
 	const bool has_queue = PG_NARGS() > 2;
 	const bool has_group = PG_NARGS() == 4;
 	const int prefix_arg = PG_NARGS() - 1;
-	constexpr NullableDatum all = {0, true};
+	const auto argument = [&](bool exists, int argno) {
+		return SqlArgument{TEXTOID, exists && !PG_ARGISNULL(argno) ? PG_GETARG_DATUM(argno) : 0};
+	};
 
 	Assert(right != nullptr && PG_NARGS() <= 4);
 	if (!has_queue)
@@ -58,12 +38,12 @@ change_right(FunctionCallInfo fcinfo, const char *target)
 	}
 	if (has_group)
 		(void) has_filter(fcinfo, 2, "consumer_group");
-	run_statement(psprintf("SELECT %s($1, $2, %s, $3, $4, $5)", target, name[0] == 'g' ? "true" : "false"),
-				  {fcinfo->args[0],
-				   {CStringGetTextDatum(right + 1), false},
-				   has_queue ? fcinfo->args[1] : all,
-				   has_queue ? fcinfo->args[prefix_arg] : all,
-				   has_group ? fcinfo->args[2] : all});
+	(void) sql_call(psprintf("SELECT %s($1, $2, %s, $3, $4, $5)", target, name[0] == 'g' ? "true" : "false"),
+					{argument(true, 0),
+					 {TEXTOID, CStringGetTextDatum(right + 1)},
+					 argument(has_queue, 1),
+					 argument(has_queue, prefix_arg),
+					 argument(has_group, 2)});
 	/* as a function in SQL does */
 	PG_RETURN_NULL();
 }
@@ -121,7 +101,7 @@ SQL_FUNCTION(queen_run_outside_extension)
 	creating_extension = false;
 	PG_TRY();
 	{
-		run_statement(text_to_cstring(PG_GETARG_TEXT_PP(0)), {});
+		(void) sql_call(text_to_cstring(PG_GETARG_TEXT_PP(0)), {});
 	}
 	PG_FINALLY();
 	{

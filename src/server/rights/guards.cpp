@@ -5,6 +5,7 @@
  */
 #include "server/rights/guards.h"
 
+#include "server/calls/errors.h"
 #include "server/tables/relations.h"
 #include "server/transactions/xact.h"
 
@@ -30,10 +31,10 @@ guard_push(const char *function)
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 						errmsg("cannot execute %s within security-restricted operation", function)));
 	if (is_repeated_for_hold(ActivePortal))
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("cannot execute %s again for cursor \"%s\"", function, ActivePortal->name),
-						errdetail("The commit repeats the query of a cursor WITH HOLD for the rows that were fetched."),
-						errhint("Declare the cursor NO SCROLL.")));
+		raise_wrong_state(
+			errmsg("cannot execute %s again for cursor \"%s\"", function, ActivePortal->name),
+			errdetail("The commit repeats the query of a cursor WITH HOLD for the rows that were fetched."),
+			errhint("Declare the cursor NO SCROLL."));
 	transaction_flush_first();
 }
 

@@ -9,9 +9,6 @@
  */
 #include "server/rights/rights.h"
 
-#include <algorithm>
-#include <string_view>
-
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
@@ -388,14 +385,11 @@ constexpr const char *group_detail = "A grant for a consumer group does not cove
 
 } // namespace
 
-extern "C"
-{
 /* Never raises. */
 static void
 queen_rights_callback(Datum arg, SysCacheIdentifier cache, uint32 hash)
 {
 	changes++;
-}
 }
 
 void
@@ -554,7 +548,6 @@ raise_work_queue_denied()
 {
 	ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("permission denied for work queues"),
 					errdetail("%s", group_detail)));
-	pg_unreachable();
 }
 
 void
@@ -642,10 +635,9 @@ SQL_FUNCTION(queen_has_right)
 		is_known = true;
 	}
 	if (!is_known)
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("there is no right of \"%s\"", asked),
-			 errhint("Pass reader, producer, consumer, admin, handlers, or the name of a function, such as run_job.")));
+		raise_invalid(
+			errmsg("there is no right of \"%s\"", asked),
+			errhint("Pass reader, producer, consumer, admin, handlers, or the name of a function, such as run_job."));
 	PG_RETURN_BOOL(true);
 }
 

@@ -5,6 +5,8 @@
  */
 #include "server/rights/stored_grants.h"
 
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
 #include "server/tables/index_scan.h"
 
 namespace queen
@@ -61,18 +63,11 @@ void
 read_rows(Oid schema, const RoleSet *limited, LocalArray<StoredGrant> *rows)
 {
 	Relation table = try_table_open(get_relname_relid("queue_grants", schema), AccessShareLock);
-	TupleTableSlot *slot;
-	TableScanDesc scan;
-	Snapshot snapshot;
 
 	/* the extension was dropped meanwhile: the caller will find out */
 	if (table == nullptr)
 		return;
-	slot = table_slot_create(table, nullptr);
-	snapshot = register_latest_snapshot();
-	scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
+	relation_each(table, nullptr, [&](TupleTableSlot *slot) {
 		const auto name = [&](int column) { return name_from_cstring(TextDatumGetCString(slot->tts_values[column])); };
 		Oid role;
 
@@ -81,10 +76,7 @@ read_rows(Oid schema, const RoleSet *limited, LocalArray<StoredGrant> *rows)
 		if (limited->has(role))
 			rows->append({role, name(col_right_of).data, DatumGetBool(slot->tts_values[col_is_prefix]), name(col_queue),
 						  name(col_consumer_group)});
-	}
-	table_endscan(scan);
-	UnregisterSnapshot(snapshot);
-	ExecDropSingleTupleTableSlot(slot);
+	});
 	table_close(table, AccessShareLock);
 }
 
@@ -127,14 +119,11 @@ read_lists(Oid schema, LocalArray<GrantList> *lists)
 
 /* Empty if the grant has no such field. */
 Name
-field(const JsonbValue *grant, const char *key)
+field(Jsonb *grant, const char *key)
 {
-	JsonbValue value;
+	const char *value = jsonb_cstring(grant, key);
 
-	if (getKeyJsonValueFromContainer(grant->val.binary.data, key, (int) strlen(key), &value) == nullptr ||
-		value.type != jbvString)
-		return {"", 0};
-	return {pnstrdup(value.val.string.val, (Size) value.val.string.len), (int) value.val.string.len};
+	return name_from_cstring(value != nullptr ? value : "");
 }
 
 } // namespace
@@ -158,20 +147,15 @@ stored_grants_read()
 void
 grant_list_parse(const GrantList &list, LocalArray<StoredGrant> *grants)
 {
-	Jsonb *array = DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(list.json)));
-	JsonbIterator *iterator = JsonbIteratorInit(&array->root);
-	JsonbIteratorToken token;
-	JsonbValue grant;
-
-	while ((token = JsonbIteratorNext(&iterator, &grant, true)) != WJB_DONE)
+	for (Jsonb *grant : json_array_read(DatumGetJsonbP(jsonb_parse(list.json)), "grants"))
 	{
-		if (token != WJB_ELEM || grant.type != jbvBinary || !JsonContainerIsObject(grant.val.binary.data))
+		if (!JB_ROOT_IS_OBJECT(grant))
 			continue;
 
-		const Name queue = field(&grant, "queue");
+		const Name queue = field(grant, "queue");
 
-		grants->append({list.role, field(&grant, "right_of").data, queue.size == 0,
-						queue.size == 0 ? field(&grant, "queue_prefix") : queue, field(&grant, "consumer_group")});
+		grants->append({list.role, field(grant, "right_of").data, queue.size == 0,
+						queue.size == 0 ? field(grant, "queue_prefix") : queue, field(grant, "consumer_group")});
 	}
 }
 

@@ -5,7 +5,7 @@
  */
 #include "server/tables/altered_tables.h"
 
-#include "server/tables/relations.h"
+#include "server/calls/errors.h"
 
 namespace queen
 {
@@ -99,10 +99,9 @@ bool
 skip(const AlteredTable *altered)
 {
 	if (!is_table(altered->table, Table::dead_letters))
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("a trigger of table \"%s\" prevented queen from writing a row",
-							   RelationGetRelationName(altered->table)),
-						errhint("Make the BEFORE trigger return the row, or drop it.")));
+		raise_wrong_state(errmsg("a trigger of table \"%s\" prevented queen from writing a row",
+								 RelationGetRelationName(altered->table)),
+						  errhint("Make the BEFORE trigger return the row, or drop it."));
 	return false;
 }
 

@@ -169,44 +169,29 @@ era_seek(EraHandle *handle, std::initializer_list<int64> keys, Snapshot snapshot
 static constexpr BlockNumber bloated_ratio = 16;
 
 void
-era_each(EraHandle *handle, Snapshot snapshot, void (*fn)(const Datum *values, const bool *nulls, void *arg), void *arg)
+era_each(EraHandle *handle, Snapshot snapshot, FunctionRef<void(const Datum *values, const bool *nulls)> fn)
 {
 	Relation identity = open_table(handle->def->identity, handle->mode);
 	const bool seeks =
 		RelationGetNumberOfBlocks(handle->state) / bloated_ratio > RelationGetNumberOfBlocks(identity) + 1;
-	Relation table = seeks ? identity : handle->state;
-	TupleTableSlot *slot = table_slot_create(table, nullptr);
-	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
 
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
+	relation_each(seeks ? identity : handle->state, snapshot, [&](TupleTableSlot *slot) {
 		int64 keys[era_max_keys] = {};
 
-		CHECK_FOR_INTERRUPTS();
 		slot_getallattrs(slot);
 		if (!seeks)
-		{
-			Datum values[era_max_columns];
-			bool nulls[era_max_columns];
-
-			read_columns(slot, handle->def->columns, values, nulls);
-			fn(values, nulls, arg);
-			continue;
-		}
+			return fn(slot->tts_values, slot->tts_isnull);
 		for (int i = 0; i < handle->def->nkeys; i++)
 			keys[i] = DatumGetInt64(slot->tts_values[i]);
 		if (seek(handle, keys, snapshot) == EraSeek::found)
-			fn(handle->values, handle->nulls, arg);
+			fn(handle->values, handle->nulls);
 		era_release_snapshot(handle);
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
+	});
 	table_close(identity, NoLock);
 }
 
 bool
-era_each_version(EraHandle *handle, std::initializer_list<int64> keys, void (*fn)(TupleTableSlot *slot, void *arg),
-				 void *arg)
+era_each_version(EraHandle *handle, std::initializer_list<int64> keys, FunctionRef<void(TupleTableSlot *)> fn)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	bool found = era_seek(handle, keys, snapshot) == EraSeek::found;
@@ -224,7 +209,7 @@ era_each_version(EraHandle *handle, std::initializer_list<int64> keys, void (*fn
 		index_scan_add_key(&scan, {key_from, era});
 		index_scan_start(&scan);
 		while (index_scan_next(&scan))
-			fn(scan.slot, arg);
+			fn(scan.slot);
 		index_scan_close(&scan);
 	}
 	return found;
@@ -255,7 +240,6 @@ era_lock(EraHandle *handle, bool wait)
 	}
 	ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("unexpected result %d of a row lock in table \"%s\"",
 															(int) result, RelationGetRelationName(handle->state))));
-	pg_unreachable();
 }
 
 static TableWriter *

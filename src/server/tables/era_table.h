@@ -9,6 +9,7 @@
 #ifndef QUEEN_SERVER_TABLES_ERA_TABLE_H
 #define QUEEN_SERVER_TABLES_ERA_TABLE_H
 
+#include "server/function_ref.h"
 #include "server/pg.h"
 #include "server/tables/relations.h"
 #include "server/tables/table_access.h"
@@ -104,15 +105,13 @@ void era_wait_for_creator(EraHandle *handle);
  * Call fn with each object's state as the snapshot sees it. Scans the state table, or seeks each identity if the table
  * is mostly dead rows that an old snapshot keeps. Works on a read-only handle, and overwrites its last seek.
  */
-void era_each(EraHandle *handle, Snapshot snapshot, void (*fn)(const Datum *values, const bool *nulls, void *arg),
-			  void *arg);
+void era_each(EraHandle *handle, Snapshot snapshot, FunctionRef<void(const Datum *values, const bool *nulls)> fn);
 
 /*
  * Call fn for the committed version of an object's state, and for those of running transactions. Returns false if the
  * latest snapshot sees no state. Versions written during the call may be missed.
  */
-bool era_each_version(EraHandle *handle, std::initializer_list<int64> keys, void (*fn)(TupleTableSlot *slot, void *arg),
-					  void *arg);
+bool era_each_version(EraHandle *handle, std::initializer_list<int64> keys, FunctionRef<void(TupleTableSlot *slot)> fn);
 
 /*
  * Delete the locked state and its identity, if any. The caller must ensure that the object cannot be created again: its

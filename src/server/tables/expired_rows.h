@@ -32,26 +32,16 @@ sweep_step(Table which, BlockNumber *next, IsExpired is_expired, BlockNumber blo
 	if (more)
 	{
 		Snapshot snapshot = register_latest_snapshot();
-		TupleTableSlot *slot = table_slot_create(table, nullptr);
-		ItemPointerData first;
-		ItemPointerData last;
-		TableScanDesc scan;
+		const BlockNumber first = std::exchange(*next, Min(end, *next + blocks));
 
-		ItemPointerSet(&first, *next, FirstOffsetNumber);
-		*next = Min(end, *next + blocks);
-		ItemPointerSet(&last, *next - 1, MaxOffsetNumber);
-		scan = table_beginscan_tidrange(table, snapshot, &first, &last, SO_NONE);
-		while (table_scan_getnextslot_tidrange(scan, ForwardScanDirection, slot))
-		{
+		blocks_each(table, snapshot, first, *next - 1, [&](TupleTableSlot *slot) {
 			ItemPointerData tid = slot->tts_tid;
 
-			CHECK_FOR_INTERRUPTS();
 			swept_rows.read++;
 			if (!is_expired(slot) || !delete_row_unless_locked(table, &tid, snapshot))
 				swept_rows.left++;
-		}
-		table_endscan(scan);
-		ExecDropSingleTupleTableSlot(slot);
+			return true;
+		});
 		UnregisterSnapshot(snapshot);
 		CommandCounterIncrement();
 	}

@@ -391,6 +391,73 @@ index_count_rows(Relation table, Relation index, IndexKeys keys)
 	return count;
 }
 
+bool
+find_row(Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode, IndexKeys keys,
+		 FunctionRef<void(TupleTableSlot *)> read, Snapshot snapshot, bool unique)
+{
+	IndexScan scan;
+
+	index_scan_open(&scan, table, key, mode, snapshot, unique);
+	const bool found = index_scan_first(&scan, keys);
+
+	if (found)
+		read(scan.slot);
+	index_scan_close(&scan);
+	return found;
+}
+
+bool
+table_has_row(Table table, std::initializer_list<AttrNumber> key, IndexKeys keys, Snapshot snapshot, bool unique)
+{
+	return find_row(
+		table, key, AccessShareLock, keys, [](TupleTableSlot *) {}, snapshot, unique);
+}
+
+void
+relation_each(Relation table, Snapshot snapshot, FunctionRef<void(TupleTableSlot *)> visit)
+{
+	TupleTableSlot *slot = table_slot_create(table, nullptr);
+	Snapshot used = snapshot != nullptr ? snapshot : register_latest_snapshot();
+	TableScanDesc scan = table_beginscan(table, used, 0, nullptr, SO_NONE);
+
+	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
+	{
+		CHECK_FOR_INTERRUPTS();
+		visit(slot);
+	}
+	table_endscan(scan);
+	if (snapshot == nullptr)
+		UnregisterSnapshot(used);
+	ExecDropSingleTupleTableSlot(slot);
+}
+
+void
+table_each(Table which, Snapshot snapshot, FunctionRef<void(TupleTableSlot *)> visit)
+{
+	Relation table = open_table(which, AccessShareLock);
+
+	relation_each(table, snapshot, visit);
+	table_close(table, NoLock);
+}
+
+void
+blocks_each(Relation table, Snapshot snapshot, BlockNumber first, BlockNumber last,
+			FunctionRef<bool(TupleTableSlot *)> visit, ScanDirection direction)
+{
+	TupleTableSlot *slot = table_slot_create(table, nullptr);
+	ItemPointerData from;
+	ItemPointerData to;
+
+	ItemPointerSet(&from, first, FirstOffsetNumber);
+	ItemPointerSet(&to, last, MaxOffsetNumber);
+	TableScanDesc scan = table_beginscan_tidrange(table, snapshot, &from, &to, SO_NONE);
+
+	while (table_scan_getnextslot_tidrange(scan, direction, slot) && visit(slot))
+		CHECK_FOR_INTERRUPTS();
+	table_endscan(scan);
+	ExecDropSingleTupleTableSlot(slot);
+}
+
 Snapshot
 register_latest_snapshot()
 {

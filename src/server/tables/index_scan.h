@@ -13,6 +13,7 @@
 
 #include "core/types.h"
 #include "server/calls/errors.h"
+#include "server/function_ref.h"
 #include "server/pg.h"
 #include "server/tables/relations.h"
 
@@ -176,43 +177,40 @@ slot_cstring(TupleTableSlot *slot, int column)
 	return slot_attisnull(slot, column + 1) ? nullptr : TextDatumGetCString(slot_datum(slot, column));
 }
 
-/* Call read(slot) for the first row with these keys in the latest snapshot. Returns false if there is none. */
+/* Call read(slot) for the first row with these keys, by default in the latest snapshot. Returns false if there is none. */
 template <typename Read>
 bool
-find_row(Relation table, Relation index, IndexKeys keys, Read read)
+find_row(Relation table, Relation index, IndexKeys keys, Read read, Snapshot snapshot = nullptr,
+		 ScanDirection direction = ForwardScanDirection)
 {
 	IndexScan scan;
-	bool found;
 
-	index_scan_open(&scan, table, index);
-	found = index_scan_first(&scan, keys);
+	index_scan_open(&scan, table, index, snapshot);
+	const bool found = index_scan_first(&scan, keys, direction);
+
 	if (found)
 		read(scan.slot);
 	index_scan_close(&scan);
 	return found;
 }
 
+/* The same, and open the table and its index on these columns, too. */
+bool find_row(Table table, std::initializer_list<AttrNumber> key, LOCKMODE mode, IndexKeys keys,
+			  FunctionRef<void(TupleTableSlot *)> read, Snapshot snapshot = nullptr, bool unique = true);
+
+bool table_has_row(Table table, std::initializer_list<AttrNumber> key, IndexKeys keys, Snapshot snapshot = nullptr,
+				   bool unique = true);
+
 /* Count the rows with these keys in the latest snapshot. */
 int64 index_count_rows(Relation table, Relation index, IndexKeys keys);
 
-/* Call visit(slot) for each row of a table that the snapshot sees, in no order. */
-template <typename Visit>
-void
-table_each(Table which, Snapshot snapshot, Visit visit)
-{
-	Relation table = open_table(which, AccessShareLock);
-	TupleTableSlot *slot = table_slot_create(table, nullptr);
-	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
+/* Call visit(slot) for each row of a table that the snapshot sees, in no order. Null is the latest snapshot. */
+void relation_each(Relation table, Snapshot snapshot, FunctionRef<void(TupleTableSlot *)> visit);
+void table_each(Table which, Snapshot snapshot, FunctionRef<void(TupleTableSlot *)> visit);
 
-	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
-	{
-		CHECK_FOR_INTERRUPTS();
-		visit(slot);
-	}
-	table_endscan(scan);
-	ExecDropSingleTupleTableSlot(slot);
-	table_close(table, NoLock);
-}
+/* The same for the blocks from first to last, until visit returns false. */
+void blocks_each(Relation table, Snapshot snapshot, BlockNumber first, BlockNumber last,
+				 FunctionRef<bool(TupleTableSlot *)> visit, ScanDirection direction = ForwardScanDirection);
 
 } // namespace queen
 

@@ -8,8 +8,6 @@
  */
 #include "server/tables/index_writer.h"
 
-#include <algorithm>
-
 #include "server/memory/containers.h"
 
 namespace queen
@@ -524,10 +522,10 @@ refuse_changed_key(const TableWriter *writer, const Datum *values, const bool *n
 			if (nulls[column] != writer->slot->tts_isnull[column] ||
 				(!nulls[column] && !datum_image_eq(values[column], writer->slot->tts_values[column],
 												   attribute->attbyval, attribute->attlen)))
-				ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-								errmsg("a trigger of table \"%s\" changed column \"%s\", by which queen finds the row",
-									   RelationGetRelationName(writer->table), NameStr(attribute->attname)),
-								errhint("Make the BEFORE trigger leave the column as it is, or drop it.")));
+				raise_wrong_state(
+					errmsg("a trigger of table \"%s\" changed column \"%s\", by which queen finds the row",
+						   RelationGetRelationName(writer->table), NameStr(attribute->attname)),
+					errhint("Make the BEFORE trigger leave the column as it is, or drop it."));
 		}
 	}
 }

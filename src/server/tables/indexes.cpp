@@ -89,7 +89,6 @@ raise_no_index(Relation table, std::initializer_list<AttrNumber> key, bool uniqu
 			 errmsg("table \"%s\" has no valid %sindex on (%s)", RelationGetRelationName(table),
 					unique ? "unique " : "", columns.data),
 			 errhint("Run REINDEX on the table. If the index is missing, create it as in the extension's script.")));
-	pg_unreachable();
 }
 
 Relation

@@ -5,8 +5,6 @@
  */
 #include "server/tables/key_merge.h"
 
-#include <utility>
-
 namespace queen
 {
 namespace

@@ -5,6 +5,8 @@
  */
 #include "server/tables/relations.h"
 
+#include "server/calls/errors.h"
+#include "server/catalog_scan.h"
 #include "server/catalog_version.h"
 #include "server/processes/agenda.h"
 #include "server/tables/sequences.h"
@@ -101,11 +103,9 @@ has_columns_in_place(int table, Oid id)
 [[noreturn]] void
 raise_wrong_columns(int table)
 {
-	ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					errmsg("table \"%s\" does not have the columns that this version of the library expects",
-						   relations[table].name),
-					errhint("Run ALTER EXTENSION queen UPDATE, or install the matching library.")));
-	pg_unreachable();
+	raise_wrong_state(errmsg("table \"%s\" does not have the columns that this version of the library expects",
+							 relations[table].name),
+					  errhint("Run ALTER EXTENSION queen UPDATE, or install the matching library."));
 }
 
 /* Fill the cache. Returns false if a relation is missing or has other columns, or the extension is newer. */
@@ -161,20 +161,12 @@ check_columns(Table table, Relation rel)
 const char *
 extension_schema()
 {
-	const Oid extension = get_extension_oid("queen", true);
-	Relation extensions = table_open(ExtensionRelationId, AccessShareLock);
 	const char *name = nullptr;
-	SysScanDesc scan;
-	ScanKeyData key;
-	HeapTuple tuple;
 
-	ScanKeyInit(&key, Anum_pg_extension_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(extension));
-	scan = systable_beginscan(extensions, ExtensionOidIndexId, true, nullptr, 1, &key);
-	tuple = systable_getnext(scan);
-	if (HeapTupleIsValid(tuple))
-		name = get_namespace_name(((Form_pg_extension) GETSTRUCT(tuple))->extnamespace);
-	systable_endscan(scan);
-	table_close(extensions, AccessShareLock);
+	catalog_each(ExtensionRelationId, ExtensionOidIndexId, {{Anum_pg_extension_oid, get_extension_oid("queen", true)}},
+				 [&](HeapTuple row, TupleDesc) {
+					 name = get_namespace_name(((Form_pg_extension) GETSTRUCT(row))->extnamespace);
+				 });
 	return name;
 }
 
@@ -186,9 +178,8 @@ raise_missing()
 	refuse_newer_catalog();
 	refuse_older_catalog();
 	if (name != nullptr && strcmp(name, "queen") != 0)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("schema \"queen\" of extension queen has been renamed to \"%s\"", name),
-						errhint("ALTER SCHEMA %s RENAME TO queen.", quote_identifier(name))));
+		raise_wrong_state(errmsg("schema \"queen\" of extension queen has been renamed to \"%s\"", name),
+						  errhint("ALTER SCHEMA %s RENAME TO queen.", quote_identifier(name)));
 	for (int i = 0; name != nullptr && i < name_count; i++)
 	{
 		const Oid id = get_relname_relid(relations[i].name, get_namespace_oid(name, true));
@@ -202,7 +193,6 @@ raise_missing()
 	}
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE), errmsg("the tables of extension queen do not exist"),
 					errhint("The extension may have been dropped. CREATE EXTENSION queen creates them.")));
-	pg_unreachable();
 }
 
 void
@@ -214,8 +204,6 @@ require_oids()
 
 } // namespace
 
-extern "C"
-{
 /* Never raises. */
 static void
 queen_relcache_callback(Datum arg, Oid relid)
@@ -231,7 +219,6 @@ queen_relcache_callback(Datum arg, Oid relid)
 	for (int i = 0; oids_valid && i < name_count; i++)
 		if (oids[i] == relid)
 			oids_valid = false;
-}
 }
 
 void
@@ -497,9 +484,9 @@ relations_generation()
 }
 
 void
-invalidate_names(Relation queues)
+invalidate_names()
 {
-	CacheInvalidateRelcache(queues);
+	CacheInvalidateRelcacheByRelid(table_oid(Table::queues));
 }
 
 bool

@@ -123,7 +123,7 @@ uint64 names_generation();
 uint64 relations_generation();
 
 /* Call after changing a queue's row or deleting a queue or partition. Other sessions are invalidated at commit. */
-void invalidate_names(Relation queues);
+void invalidate_names();
 
 /* Are the tables still those of 1.4, whose library the DBA may go back to? */
 bool tables_await_update();

@@ -5,6 +5,7 @@
  */
 #include "server/tables/rewrites.h"
 
+#include "server/catalog_scan.h"
 #include "server/tables/index_scan.h"
 
 namespace queen
@@ -18,17 +19,10 @@ template <typename Form, typename Test>
 bool
 catalog_has(Oid catalog_id, Oid index_id, Oid id, Snapshot snapshot, Test test)
 {
-	Relation catalog = table_open(catalog_id, AccessShareLock);
-	ScanKeyData key;
+	bool found = false;
+	const auto try_row = [&](HeapTuple row, TupleDesc) { found |= test((Form) GETSTRUCT(row)); };
 
-	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(id));
-
-	SysScanDesc scan = systable_beginscan(catalog, index_id, true, snapshot, 1, &key);
-	HeapTuple row = systable_getnext(scan);
-	const bool found = HeapTupleIsValid(row) && test((Form) GETSTRUCT(row));
-
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
+	catalog_each(catalog_id, index_id, {{1, id}}, try_row, snapshot);
 	return found;
 }
 
@@ -106,7 +100,6 @@ raise_rewritten(const char *table)
 					errmsg("table queen.%s was rewritten after the snapshot was taken", table),
 					errdetail("After pg_repack, TRUNCATE or a rebuild of an index, an earlier snapshot can miss rows."),
 					errhint("Try again in a new transaction.")));
-	pg_unreachable();
 }
 
 } // namespace queen

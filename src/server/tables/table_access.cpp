@@ -124,12 +124,6 @@ row_is_taken(TupleTableSlot *slot)
 }
 
 bool
-row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot)
-{
-	return table_tuple_satisfies_snapshot(table, slot, snapshot);
-}
-
-bool
 fetch_row_at(Relation table, ItemPointerData tid, Snapshot snapshot, TupleTableSlot *slot)
 {
 	/* unlike our index scans, this fetch would take a predicate lock */
@@ -565,6 +559,20 @@ wait_for_row_owner(IndexScan *scan)
 		SpeculativeInsertionWait(owner, dirty->speculativeToken);
 	else if (TransactionIdIsValid(owner))
 		XactLockTableWait(owner, scan->table, &tid, XLTW_InsertIndex);
+}
+
+bool
+row_has_arrived(Relation table, Relation index, IndexKeys keys, bool wait)
+{
+	IndexScan scan;
+
+	index_scan_open_dirty(&scan, table, index);
+	const bool found = index_scan_first(&scan, keys);
+
+	if (found && wait && TransactionIdIsValid(scan.dirty.xmin))
+		wait_for_row_owner(&scan);
+	index_scan_close(&scan);
+	return found;
 }
 
 void

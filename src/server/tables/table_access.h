@@ -58,9 +58,6 @@ bool row_is_locked_by_us(TupleTableSlot *slot);
 /* Is it locked, or has this transaction or a committed one updated or deleted it since? Cheaper than a write that fails. */
 bool row_is_taken(TupleTableSlot *slot);
 
-/* Does a snapshot other than the one of its scan see the row in the slot? */
-bool row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot);
-
 /* Fetch from where a row once was; it may now be another one. After false, the caller must search an index. */
 bool fetch_row_at(Relation table, ItemPointerData tid, Snapshot snapshot, TupleTableSlot *slot);
 
@@ -169,6 +166,9 @@ find_and_lock_row(Relation table, Relation index, IndexKeys keys, LockTupleMode 
 
 /* Wait for any transaction that is inserting or changing the current row of a dirty scan. Ends the scan. */
 void wait_for_row_owner(IndexScan *scan);
+
+/* Does a row have these keys, even an uncommitted one? If asked to, wait for the transaction that is inserting it. */
+bool row_has_arrived(Relation table, Relation index, IndexKeys keys, bool wait);
 
 /* Fill arrays from the first columns of a row. The datums point into the slot. */
 void read_columns(TupleTableSlot *slot, int columns, Datum *values, bool *nulls);

@@ -8,6 +8,7 @@
  */
 #include "server/transactions/audit.h"
 
+#include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "server/memory/containers.h"
 #include "server/settings.h"
@@ -62,7 +63,7 @@ role_name(Oid role)
 {
 	const char *name = GetUserNameFromId(role, true);
 
-	return name != nullptr ? audit_quote(name) : psprintf("%u", role);
+	return name != nullptr ? json_string(name) : psprintf("%u", role);
 }
 
 void
@@ -74,7 +75,7 @@ add_line(const char *action, const pg_uuid_t *tenant, int64 count)
 	initStringInfo(&text);
 	/* not the owner of a SECURITY DEFINER function, but its caller */
 	appendStringInfo(&text, "role %s %s in database %s", role_name(GetOuterUserId()), action,
-					 audit_quote(get_database_name(MyDatabaseId)));
+					 json_string(get_database_name(MyDatabaseId)));
 	if (tenant != nullptr && memcmp(tenant, &default_tenant, UUID_LEN) != 0)
 		appendStringInfo(&text, ", tenant %s", uuid_text(tenant));
 	if (GetAuthenticatedUserId() != GetOuterUserId())
@@ -93,20 +94,10 @@ add_line(const char *action, const pg_uuid_t *tenant, int64 count)
 
 } // namespace
 
-const char *
-audit_quote(const char *name)
-{
-	StringInfoData quoted;
-
-	initStringInfo(&quoted);
-	escape_json(&quoted, name);
-	return quoted.data;
-}
-
 void
 audit_queue(const char *action, Name queue, int64 count)
 {
-	add_line(psprintf("%s queue %s", action, audit_quote(name_to_cstring(queue))), setting_tenant(), count);
+	add_line(psprintf("%s queue %s", action, json_string(name_to_cstring(queue))), setting_tenant(), count);
 }
 
 void

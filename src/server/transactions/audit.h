@@ -11,10 +11,9 @@
 namespace queen
 {
 
-/* In double quotes and escaped as in JSON, so that a name can forge neither a line nor a part of one. */
-const char *audit_quote(const char *name);
-
 /*
+ * Quote the names in an action with json_string, so that they can forge neither a line nor a part of one.
+ *
  * Log 'role "R" ACTION queue "Q"' when the transaction commits. Consecutive equal lines are merged, and their counts added. The
  * action must contain nothing of a message or of the criteria. Raises.
  */

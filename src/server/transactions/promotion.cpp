@@ -5,8 +5,6 @@
  */
 #include "server/transactions/promotion.h"
 
-#include <utility>
-
 #include "server/transactions/shared_flush.h"
 #include "server/transactions/subtransaction.h"
 

@@ -78,8 +78,6 @@ prepare_all()
 
 } // namespace
 
-extern "C"
-{
 static void
 queen_xact_callback(XactEvent event, void *arg)
 {
@@ -136,7 +134,6 @@ queen_subxact_callback(SubXactEvent event, SubTransactionId self, SubTransaction
 		test_mode.rollbacks++;
 		call_all(&TransactionParticipant::sub_aborted, self);
 	}
-}
 }
 
 void

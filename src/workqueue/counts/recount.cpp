@@ -9,8 +9,6 @@
  */
 #include "workqueue/counts/recount.h"
 
-#include <algorithm>
-
 #include "queue/drop_lock.h"
 #include "queue/priorities.h"
 #include "server/calls/result_rows.h"
@@ -91,7 +89,6 @@ measure(int64 log_id)
 	/* lock before the snapshot: TRUNCATE removes messages even for older snapshots, which still see their counts */
 	Relation messages = open_table(Table::messages, AccessShareLock);
 	Snapshot snapshot = register_latest_snapshot();
-	const auto subtract = [](const ShardCounts *counts, void *arg) { add((Recount *) arg, *counts, -1); };
 	Recount recount = {log_id};
 	LocalArray<ShardCounts> wrong = {};
 
@@ -100,7 +97,7 @@ measure(int64 log_id)
 		table_each(Table::messages, snapshot, [&](TupleTableSlot *slot) { add(&recount, counts_of_message(slot), 1); });
 	else
 		add_messages_of_log(&recount, messages, snapshot);
-	rollup_each(own_install_id(), snapshot, subtract, &recount);
+	rollup_each(own_install_id(), snapshot, [&](const ShardCounts *counts) { add(&recount, *counts, -1); });
 	UnregisterSnapshot(snapshot);
 	table_close(messages, NoLock);
 
@@ -231,8 +228,7 @@ SQL_FUNCTION(queen_rollup_mend)
 	LastRepair *last = (LastRepair *) call->fn_extra;
 
 	guard_write("queen.verify(repair => true)");
-	if (PG_ARGISNULL(0))
-		raise_null_argument("log_id");
+	require_argument(fcinfo, 0, "log_id");
 	if (last == nullptr || last->sub != now.sub || last->command != now.command)
 	{
 		int64 repaired;

@@ -6,8 +6,6 @@
  */
 #include "workqueue/counts/repair_requests.h"
 
-#include <atomic>
-
 #include "server/calls/result_rows.h"
 #include "server/memory/shared_cache.h"
 #include "server/processes/agenda.h"

@@ -6,8 +6,6 @@
  */
 #include "workqueue/counts/rollup.h"
 
-#include <algorithm>
-
 #include "server/memory/containers.h"
 #include "server/memory/kept_array.h"
 #include "server/tables/relations.h"
@@ -193,7 +191,7 @@ rollup_probe()
 }
 
 void
-rollup_each(Oid install_id, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
+rollup_each(Oid install_id, Snapshot snapshot, FunctionRef<void(const ShardCounts *counts)> fn)
 {
 	LocalArray<ShardCounts> pending = {};
 
@@ -202,8 +200,8 @@ rollup_each(Oid install_id, Snapshot snapshot, void (*fn)(const ShardCounts *cou
 		if (note.install_id == install_id)
 			pending.append(note.change);
 	for (const ShardCounts &change : pending)
-		fn(&change, arg);
-	shard_rows_each(snapshot, fn, arg);
+		fn(&change);
+	shard_rows_each(snapshot, fn);
 }
 
 } // namespace queen

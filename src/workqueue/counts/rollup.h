@@ -6,8 +6,7 @@
 #ifndef QUEEN_WORKQUEUE_COUNTS_ROLLUP_H
 #define QUEEN_WORKQUEUE_COUNTS_ROLLUP_H
 
-#include <tuple>
-
+#include "server/function_ref.h"
 #include "server/pg.h"
 #include "server/transactions/xact.h"
 
@@ -49,7 +48,7 @@ void rollup_probe();
  * Call fn for this transaction's unwritten notes and for the stored counts. Together they describe the messages that
  * the snapshot sees. fn may add notes. Raises.
  */
-void rollup_each(Oid install_id, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg);
+void rollup_each(Oid install_id, Snapshot snapshot, FunctionRef<void(const ShardCounts *counts)> fn);
 
 /* What a row of queen.messages contributes to the counts. */
 ShardCounts counts_of_message(TupleTableSlot *slot);

@@ -69,7 +69,6 @@ raise_drifted(Oid install_id, const ShardCounts *change, const Count &count, int
 					   (long long) counted, (long long) -(change->*count.field)),
 			 errhint("A background worker repairs the counts. If none is running, call queen.rollup_rebuild(). "
 					 "Then try again.")));
-	pg_unreachable();
 }
 
 /* The sum of one of a priority's counts: the newest row of each shard, in the latest snapshot. */
@@ -199,24 +198,6 @@ apply(ShardWriter *writer, const ShardCounts *change, const ShardCounts &later, 
 	pg_unreachable();
 }
 
-struct Visitor
-{
-	void (*fn)(const ShardCounts *counts, void *arg);
-	void *arg;
-};
-
-void
-visit_row(const Datum *values, const bool *, void *arg)
-{
-	const Visitor *visitor = (const Visitor *) arg;
-	const ShardCounts counts = {DatumGetInt64(values[shard_col_log_id]),
-								(int16) DatumGetInt64(values[shard_col_priority]),
-								(int16) DatumGetInt64(values[shard_col_shard]), DatumGetInt64(values[shard_col_ready]),
-								DatumGetInt64(values[shard_col_in_flight])};
-
-	visitor->fn(&counts, visitor->arg);
-}
-
 EraSeek
 seek_latest(EraHandle *rows, int64 log_id, int16 priority, int16 shard)
 {
@@ -299,13 +280,19 @@ shard_row_probe(const ShardCounts &shard)
 }
 
 void
-shard_rows_each(Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
+shard_rows_each(Snapshot snapshot, FunctionRef<void(const ShardCounts *counts)> fn)
 {
-	Visitor visitor = {fn, arg};
 	EraHandle rows;
 
 	era_open_to_read(&rows, &shard_table);
-	era_each(&rows, snapshot, visit_row, &visitor);
+	era_each(&rows, snapshot, [&](const Datum *values, const bool *) {
+		const ShardCounts counts = {DatumGetInt64(values[shard_col_log_id]),
+									(int16) DatumGetInt64(values[shard_col_priority]),
+									(int16) DatumGetInt64(values[shard_col_shard]),
+									DatumGetInt64(values[shard_col_ready]), DatumGetInt64(values[shard_col_in_flight])};
+
+		fn(&counts);
+	});
 	era_close(&rows);
 }
 

@@ -36,7 +36,7 @@ void shard_writer_apply(ShardWriter *writer, const ShardCounts *change, const Sh
 void shard_row_probe(const ShardCounts &shard);
 
 /* Call fn with the counts of every shard, as a snapshot sees them. */
-void shard_rows_each(Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg);
+void shard_rows_each(Snapshot snapshot, FunctionRef<void(const ShardCounts *counts)> fn);
 
 /*
  * Repair a shard that has lost one of its two rows. An identity without counts is deleted. Counts without an identity

@@ -46,9 +46,8 @@ void
 note_truncate(Oid install_id)
 {
 	Snapshot snapshot = register_latest_snapshot();
-	const auto subtract = [](const ShardCounts *counts, void *arg) { note(*(Oid *) arg, *counts, -1); };
 
-	rollup_each(install_id, snapshot, subtract, &install_id);
+	rollup_each(install_id, snapshot, [&](const ShardCounts *counts) { note(install_id, *counts, -1); });
 	UnregisterSnapshot(snapshot);
 }
 

@@ -8,8 +8,6 @@
 #include "server/calls/result_rows.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
-#include "workqueue/end/ending.h"
-#include "workqueue/end/history.h"
 #include "workqueue/end/verdicts.h"
 #include "workqueue/rows/receipts.h"
 
@@ -22,8 +20,7 @@ namespace
 const pg_uuid_t *
 uuid_argument(FunctionCallInfo fcinfo, int argno, const char *what)
 {
-	if (PG_ARGISNULL(argno))
-		raise_null_argument(what);
+	require_argument(fcinfo, argno, what);
 	return PG_GETARG_UUID_P(argno);
 }
 
@@ -39,7 +36,7 @@ delay_argument(FunctionCallInfo fcinfo, int argno)
 {
 	if (PG_ARGISNULL(argno))
 		return delay_of_queue;
-	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "delay", 0, max_message_delay);
+	return interval_argument(fcinfo, argno, "delay", 0, max_message_delay);
 }
 
 Datum
@@ -96,9 +93,7 @@ SQL_FUNCTION(queen_change_visibility)
 	guard_write("queen.change_visibility()");
 	message_id = uuid_argument(fcinfo, 0, "message_id");
 	receipt = uuid_argument(fcinfo, 1, "receipt");
-	if (PG_ARGISNULL(2))
-		raise_null_argument("visibility");
-	visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", 0, max_visibility);
+	visibility = interval_argument(fcinfo, 2, "visibility", 0, max_visibility);
 	check_receipt_right(fcinfo);
 	receipt_reader_open(&reader);
 	found = receipt_lock(&reader, message_id, receipt) && !delivery_end_if_cancelled(&reader);
@@ -146,8 +141,7 @@ SQL_FUNCTION(queen_retry)
 SQL_FUNCTION(queen_postpone)
 {
 	guard_write("queen.postpone()");
-	if (PG_ARGISNULL(2))
-		raise_null_argument("delay");
+	require_argument(fcinfo, 2, "delay");
 	return for_one(fcinfo, DeliveryEnd::postpone, 0, delay_argument(fcinfo, 2));
 }
 

@@ -5,8 +5,6 @@
  */
 #include "workqueue/end/cleaner.h"
 
-#include <algorithm>
-
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
 #include "server/memory/row_context.h"
@@ -343,15 +341,13 @@ bury_in_stretch(Burials *step, MessageTable *messages, const QueueRow *queue, Sn
 		if (!done)
 			break;
 
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-
-		if (settle_attempts(messages, queue, &scan, &row))
-		{
-			step->budget.deleted++;
-			patience = front_patience;
-		}
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
+		with_row_context(per_row, [&] {
+			if (settle_attempts(messages, queue, &scan, &row))
+			{
+				step->budget.deleted++;
+				patience = front_patience;
+			}
+		});
 	}
 	index_scan_close(&scan);
 	MemoryContextDelete(per_row);

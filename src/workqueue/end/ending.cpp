@@ -7,7 +7,6 @@
 
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
-#include "message/headers.h"
 #include "message/job_type.h"
 #include "queue/event_counts.h"
 #include "server/calls/json.h"
@@ -158,10 +157,8 @@ int32
 job_header_count(Jsonb *headers, const char *name)
 {
 	JsonbValue *value = jsonb_member(headers, name);
-	double number = 0;
+	const double number = json_float_of(value);
 
-	if (value != nullptr && value->type == jbvNumeric)
-		number = DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric)));
 	/* a caller may count millions of jobs */
 	if (value != nullptr)
 		pfree(value);

@@ -6,9 +6,6 @@
  */
 #include "workqueue/end/verdicts.h"
 
-#include <algorithm>
-
-#include "message/arguments.h"
 #include "message/entrance.h"
 #include "queue/event_counts.h"
 #include "server/calls/errors.h"
@@ -22,7 +19,6 @@
 #include "workqueue/rows/delivery_rows.h"
 #include "workqueue/rows/message_content.h"
 #include "workqueue/rows/progress.h"
-#include "workqueue/rows/receipts.h"
 
 namespace queen
 {
@@ -282,21 +278,6 @@ apply(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker, Co
 	return {reader->met_lock ? ReportStatus::locked : ReportStatus::lost};
 }
 
-int
-uuids_argument(FunctionCallInfo fcinfo, int argno, const char *what, Datum **elements)
-{
-	bool *nulls;
-	int count;
-
-	if (PG_ARGISNULL(argno))
-		raise_null_argument(what);
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), UUIDOID, UUID_LEN, false, TYPALIGN_CHAR, elements, &nulls, &count);
-	for (int i = 0; i < count; i++)
-		if (nulls[i])
-			raise_null_argument(psprintf("an element of %s", what));
-	return count;
-}
-
 } // namespace
 
 ReportAnswer
@@ -455,36 +436,31 @@ deliveries_end(std::span<JobVerdict> verdicts, const Lessee *worker)
 std::span<JobVerdict>
 verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end)
 {
-	Datum *message_ids;
-	Datum *receipts;
-	const int count = uuids_argument(fcinfo, argno, "message_ids", &message_ids);
+	const std::span message_ids = elements_argument(fcinfo, argno, "message_ids");
+	const std::span receipts = elements_argument(fcinfo, argno + 1, "receipts");
+	const Size count = message_ids.size();
 
-	if (uuids_argument(fcinfo, argno + 1, "receipts", &receipts) != count)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("message_ids and receipts have different numbers of elements"),
-						errhint("Give the receipt of each message, in the same order.")));
+	if (receipts.size() != count)
+		raise_invalid(errmsg("message_ids and receipts have different numbers of elements"),
+					  errhint("Give the receipt of each message, in the same order."));
 
-	auto *verdicts = (JobVerdict *) palloc_extended(sizeof(JobVerdict) * (Size) count, MCXT_ALLOC_HUGE);
+	auto *verdicts = (JobVerdict *) palloc_extended(sizeof(JobVerdict) * count, MCXT_ALLOC_HUGE);
 
-	for (int i = 0; i < count; i++)
+	for (Size i = 0; i < count; i++)
 		verdicts[i] = {DatumGetUUIDP(message_ids[i]), DatumGetUUIDP(receipts[i]), end};
-	return {verdicts, (Size) count};
+	return {verdicts, count};
 }
 
 void
 verdicts_add_results(std::span<JobVerdict> verdicts, FunctionCallInfo fcinfo, int argno)
 {
-	Datum *results;
-	bool *nulls;
-	int count;
-
 	if (PG_ARGISNULL(argno))
 		return;
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(argno), JSONBOID, -1, false, TYPALIGN_INT, &results, &nulls, &count);
+	const auto [results, nulls, count] = array_elements(PG_GETARG_ARRAYTYPE_P(argno));
+
 	if ((Size) count != verdicts.size())
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("message_ids and results have different numbers of elements"),
-						errhint("Give a result or a null for each message, in the same order.")));
+		raise_invalid(errmsg("message_ids and results have different numbers of elements"),
+					  errhint("Give a result or a null for each message, in the same order."));
 	for (int i = 0; i < count; i++)
 		verdicts[(Size) i].detail = nulls[i] ? 0 : results[i];
 }

@@ -3,7 +3,6 @@
  *
  * Raises. Locks, to the end of the transaction: the job's row, then the steps. Runs in backends, at any isolation level.
  */
-#include <algorithm>
 
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"

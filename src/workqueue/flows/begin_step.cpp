@@ -3,7 +3,6 @@
  *
  * Raises. Locks, to the end of the transaction: the job's row, then a step. Runs in backends, at any isolation level.
  */
-#include "message/arguments.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "workqueue/end/ending.h"
@@ -61,9 +60,8 @@ void
 check_has_ended(const JobRef &job, const char *step)
 {
 	if (!step_has_begun(job, step) && !step_has_begun(job, step_name_stored({step, 1, true})))
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("step \"%s\" has attempts of its own, but was not saved", step),
-						errhint("Call queen.save_step() for it.")));
+		raise_wrong_state(errmsg("step \"%s\" has attempts of its own, but was not saved", step),
+						  errhint("Call queen.save_step() for it."));
 }
 
 const char *

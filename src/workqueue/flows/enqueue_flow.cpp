@@ -4,17 +4,13 @@
  * Raises. Locks: a parent's row and step; then those of an enqueue, in the order of the queues' names and of the dedup
  * keys. Runs in backends, at any isolation level.
  */
-#include <algorithm>
-#include <tuple>
 
 #include "message/arguments.h"
 #include "queue/node.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
-#include "server/calls/uuids.h"
 #include "server/memory/row_context.h"
 #include "server/rights/guards.h"
-#include "server/rights/rights.h"
 #include "server/tables/disk_reserve.h"
 #include "server/transactions/subtransaction.h"
 #include "workqueue/flows/flow_plan.h"

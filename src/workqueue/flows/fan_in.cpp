@@ -5,8 +5,6 @@
  */
 #include "workqueue/flows/fan_in.h"
 
-#include <algorithm>
-
 #include "server/clock.h"
 #include "server/memory/row_context.h"
 #include "server/processes/agenda.h"

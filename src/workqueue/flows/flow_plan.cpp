@@ -5,8 +5,6 @@
  */
 #include "workqueue/flows/flow_plan.h"
 
-#include <algorithm>
-
 #include "message/arguments.h"
 
 namespace queen
@@ -24,8 +22,7 @@ constexpr const char *example =
 [[noreturn]] void
 refuse(const char *message, const char *hint = example)
 {
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s", message), errhint("%s", hint)));
-	pg_unreachable();
+	raise_invalid(errmsg("%s", message), errhint("%s", hint));
 }
 
 void

@@ -4,8 +4,6 @@
 #ifndef QUEEN_WORKQUEUE_FLOWS_FLOW_PLAN_H
 #define QUEEN_WORKQUEUE_FLOWS_FLOW_PLAN_H
 
-#include <string_view>
-
 #include "server/calls/json_fields.h"
 #include "server/memory/containers.h"
 #include "workqueue/steps/step_rows.h"

@@ -5,8 +5,6 @@
  */
 #include "workqueue/flows/flow_sweep.h"
 
-#include <utility>
-
 #include "server/tables/expired_rows.h"
 #include "server/tables/rewrites.h"
 #include "workqueue/flows/job_finder.h"

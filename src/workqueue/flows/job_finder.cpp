@@ -42,18 +42,12 @@ job_finder_queue(JobFinder *finder, int64 queue_id)
 	if (known == nullptr)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(finder->context);
-		QueueTable queues;
-		IndexScan scan;
+		const auto read = [&](TupleTableSlot *slot) { queue_row_from_slot(slot, &known->row); };
 
 		/* by the snapshot, or a later purge would seem to have removed a job that had ended before it */
 		known = finder->queues.enter(queue_id);
-		queue_table_open(&queues, AccessShareLock);
-		queue_scan_open(&scan, &queues, QueueIndex::by_id, finder->snapshot);
-		known->exists = index_scan_first(&scan, {queue_id});
-		if (known->exists)
-			queue_row_from_slot(scan.slot, &known->row);
-		index_scan_close(&scan);
-		queue_table_close(&queues);
+		known->exists =
+			find_row(Table::queues, {queue_col_id + 1}, AccessShareLock, {queue_id}, read, finder->snapshot);
 		MemoryContextSwitchTo(caller);
 	}
 	return known->exists ? &known->row : nullptr;
@@ -96,16 +90,8 @@ job_is_unfinished(JobFinder *finder, const JobRef &job)
 bool
 job_has_ended(JobFinder *finder, const JobRef &job)
 {
-	IndexScan scan;
-
-	if (job_is_unfinished(finder, job))
-		return false;
-	index_scan_open(&scan, Table::log_timers, {timer_col_message_id + 1}, AccessShareLock, finder->snapshot, false);
-
-	const bool is_delayed = index_scan_first(&scan, {&job.id});
-
-	index_scan_close(&scan);
-	return !is_delayed;
+	return !job_is_unfinished(finder, job) &&
+		   !table_has_row(Table::log_timers, {timer_col_message_id + 1}, {&job.id}, finder->snapshot, false);
 }
 
 bool

@@ -3,7 +3,6 @@
  *
  * Raises. Locks: without waiting, the waits that it times out. Runs in backends, at any isolation level.
  */
-#include <algorithm>
 
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"

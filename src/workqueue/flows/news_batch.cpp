@@ -5,8 +5,6 @@
  */
 #include "workqueue/flows/news_batch.h"
 
-#include <algorithm>
-
 #include "core/uuid7.h"
 #include "message/dead_letters.h"
 #include "message/headers.h"
@@ -16,7 +14,6 @@
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/cleaner.h"
 #include "workqueue/end/waiting_jobs.h"
-#include "workqueue/flows/revival.h"
 #include "workqueue/flows/unread_signals.h"
 #include "workqueue/results/result_writes.h"
 

@@ -6,6 +6,7 @@
 
 #include "workqueue/flows/job_finder.h"
 #include "workqueue/steps/news.h"
+#include "workqueue/steps/step_rows.h"
 
 namespace queen
 {
@@ -49,6 +50,11 @@ void news_batch_open(NewsBatch *batch);
 /* What cannot be done now is appended as news again. */
 void news_batch_apply(NewsBatch *batch, const JobNews &news);
 void news_batch_close(NewsBatch *batch);
+
+/* ---- revival.cpp: running a cancelled dead letter that has asked to compensate. Raises ---- */
+
+/* Does nothing unless the job is still dead. The caller must bound its waits. */
+void job_revive_to_compensate(const JobRef &job);
 
 } // namespace queen
 

@@ -1,12 +1,13 @@
 /*
- * revival.cpp: see revival.h.
+ * revival.cpp: see news_batch.h.
  *
  * Raises. Locks: the log, the queue's name against an erasure, the dead letter, then a step. Runs in the pulse and in backends.
  */
-#include "workqueue/flows/revival.h"
+#include "workqueue/flows/news_batch.h"
 
 #include "message/dead_letters.h"
 #include "message/erase_lock.h"
+#include "server/calls/uuids.h"
 #include "workqueue/flows/job_finder.h"
 #include "workqueue/put/moves.h"
 

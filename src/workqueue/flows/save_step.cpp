@@ -82,8 +82,7 @@ SQL_FUNCTION(queen_save_step)
 /* queen.step_key(idempotency_key, step, options) returns uuid */
 SQL_FUNCTION(queen_step_key)
 {
-	if (PG_ARGISNULL(0))
-		raise_null_argument("idempotency_key");
+	require_argument(fcinfo, 0, "idempotency_key");
 	check_no_options(fcinfo);
 
 	const Name step = name_argument(fcinfo, 1, "step");

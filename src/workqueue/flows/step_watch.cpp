@@ -5,8 +5,6 @@
  */
 #include "workqueue/flows/step_watch.h"
 
-#include <utility>
-
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
@@ -147,20 +145,11 @@ insert_failure(StepWatch::Write *write)
 	write->xid = GetCurrentTransactionId();
 }
 
-const char *
-saved_text(Jsonb *failure, const char *key)
-{
-	const JsonbValue *value = jsonb_member(failure, key);
-
-	return value != nullptr && value->type == jbvString ? pnstrdup(value->val.string.val, (Size) value->val.string.len)
-														: nullptr;
-}
-
 int
 add_saved_names(Jsonb *failure)
 {
 	for (const auto &name : error_names)
-		if (const char *value = saved_text(failure, name.key))
+		if (const char *value = jsonb_cstring(failure, name.key))
 			(void) err_generic_string(name.field, value);
 	return 0;
 }
@@ -173,12 +162,11 @@ raise_if_decided(StepWatch *watch, const StepWatch::Job *job)
 			if (watch->retried == nullptr && write.is_retried)
 				watch->retried = error_of(job, write);
 	if (watch->strayed != nullptr)
-		ereport(
-			ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("%s", watch->strayed),
-			 errhint(
-				 "Branch only on what a saved error keeps, put conditions that steps change inside steps, and guard new or removed steps with "
-				 "queen.had_passed(). Then retry the job.")));
+		raise_wrong_state(
+			errmsg("%s", watch->strayed),
+			errhint(
+				"Branch only on what a saved error keeps, put conditions that steps change inside steps, and guard new or removed steps with "
+				"queen.had_passed(). Then retry the job."));
 	if (watch->retried != nullptr)
 		ReThrowError(watch->retried);
 }
@@ -265,7 +253,7 @@ step_watch_add_job(StepWatch *watch, const JobRef &job)
 }
 
 void
-step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg)
+step_watch_run(StepWatch *watch, FunctionRef<void()> fn)
 {
 	ErrorContextCallback callback = {error_context_stack, copy_raised_error, watch};
 	StepWatch *outer = std::exchange(current_watch, watch);
@@ -275,7 +263,7 @@ step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg)
 	PG_TRY();
 	{
 		error_context_stack = &callback;
-		fn(arg);
+		fn();
 	}
 	PG_FINALLY();
 	{
@@ -561,15 +549,15 @@ step_watch_replay(const JobRef &job, const char *step)
 
 	Jsonb *failure = saved.result != 0 ? DatumGetJsonbP(saved.result) : nullptr;
 	const auto text_or = [&](const char *key, const char *otherwise) {
-		const char *value = saved_text(failure, key);
+		const char *value = jsonb_cstring(failure, key);
 
 		return value != nullptr ? value : otherwise;
 	};
 	const char *message = MemoryContextStrdup(watch->context, text_or("error", "the step has failed"));
 	const char *given = text_or("sqlstate", "");
 	const char *state = strlen(given) == 5 ? given : "P0001";
-	const char *detail = saved_text(failure, "detail");
-	const char *hint = saved_text(failure, "hint");
+	const char *detail = jsonb_cstring(failure, "detail");
+	const char *hint = jsonb_cstring(failure, "hint");
 	const char *failed = MemoryContextStrdup(watch->context, step);
 
 	step_watch_note_failure(job, step);
@@ -612,10 +600,9 @@ void
 step_watch_check_other_wait(const JobStep &step)
 {
 	if (current_watch != nullptr && step.ended_at() < current_watch->began_at)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the wait \"%s\" in option \"also\" has already ended", step_name_shown(step.name)),
-				 errhint("Read it first, with the option \"wait\": false, and leave it out once it has an outcome.")));
+		raise_wrong_state(
+			errmsg("the wait \"%s\" in option \"also\" has already ended", step_name_shown(step.name)),
+			errhint("Read it first, with the option \"wait\": false, and leave it out once it has an outcome."));
 }
 
 void

@@ -129,7 +129,7 @@ struct StepWatch
 const char *step_watch_add_job(StepWatch *watch, const JobRef &job);
 
 /* Call fn(arg) with this watch. */
-void step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg);
+void step_watch_run(StepWatch *watch, FunctionRef<void()> fn);
 
 /* After a call for a single job: refuse a write after a wait. */
 void step_watch_check_wait(StepWatch *watch);

@@ -5,8 +5,7 @@
  */
 #include "workqueue/flows/unread_signals.h"
 
-#include <string_view>
-
+#include "queue/dismissal_rows.h"
 #include "server/calls/uuids.h"
 #include "workqueue/steps/step_names.h"
 #include "workqueue/steps/step_rows.h"
@@ -17,27 +16,9 @@ namespace queen
 namespace
 {
 
-/* Columns of queen.dismissals, from 0. */
-enum CountColumn : int
-{
-	count_col_queue_id,
-	count_col_key,
-	count_col_last_at,
-	count_col_signals,
-	count_col_code,
-	count_col_latest,
-	count_cols,
-};
-
 constexpr int64 count_key = 1; /* the other keys are hashes */
 constexpr int max_names = 5;
 constexpr int max_lines = 5;
-
-void
-open_counts(IndexScan *scan, LOCKMODE mode)
-{
-	index_scan_open(scan, Table::dismissals, {count_col_queue_id + 1, count_col_key + 1}, mode);
-}
 
 /* Mark the job's unread signals as reported, and return their number. */
 int64
@@ -93,10 +74,7 @@ with_line(std::string_view earlier, const char *names, const core::Uuid &id)
 void
 unread_signals_report(const QueueRow *queue, const core::Uuid &id)
 {
-	const char *earlier = "";
 	StringInfoData names;
-	ItemPointerData tid;
-	IndexScan scan;
 
 	initStringInfo(&names);
 
@@ -104,28 +82,12 @@ unread_signals_report(const QueueRow *queue, const core::Uuid &id)
 
 	if (count == 0)
 		return;
-	open_counts(&scan, RowExclusiveLock);
+	const DismissalRow old = dismissal_row_lock(queue->queue_id, count_key);
+	const char *lines = with_line(old.text != nullptr ? old.text : "", names.data, id);
 
-	const bool exists = find_and_lock_row(scan.table, scan.index, {queue->queue_id, count_key}, LockTupleExclusive,
-										  [&](TupleTableSlot *slot) {
-											  tid = slot->tts_tid;
-											  count += slot_int8(slot, count_col_signals);
-											  earlier = slot_cstring(slot, count_col_latest);
-										  });
-	const Datum values[count_cols] = {Int64GetDatum(queue->queue_id),
-									  Int64GetDatum(count_key),
-									  TimestampTzGetDatum(GetCurrentTimestamp()),
-									  Int64GetDatum(count),
-									  CStringGetTextDatum("count of unread signals"),
-									  CStringGetTextDatum(with_line(earlier, names.data, id))};
-	const bool nulls[count_cols] = {};
-
-	if (exists)
-		update_row(scan.table, tid, count_cols, values, nulls);
-	else if (!insert_row_unless_exists(scan.table, count_cols, values, nulls))
+	if (!dismissal_row_store({old.queue_id, old.key, GetCurrentTimestamp(), old.weight + count,
+							  "count of unread signals", lines, old.tid}))
 		ereport(ERROR, (errcode(ERRCODE_LOCK_NOT_AVAILABLE), errmsg("another transaction is counting unread signals")));
-	index_scan_close(&scan);
-	CommandCounterIncrement();
 	ereport(LOG, (errmsg("queen: job %s of queue \"%s\" has ended with unread signals: %s", uuid_text(id), queue->name,
 						 names.data)));
 }
@@ -134,14 +96,10 @@ LocalArray<UnreadSignals>
 unread_signals_read()
 {
 	LocalArray<UnreadSignals> all = {};
-	IndexScan scan;
 
-	open_counts(&scan, AccessShareLock);
-	for (index_scan_start(&scan, {}); index_scan_next(&scan);)
-		if (slot_int8(scan.slot, count_col_key) == count_key)
-			all.append({slot_int8(scan.slot, count_col_queue_id), slot_int8(scan.slot, count_col_signals),
-						slot_int8(scan.slot, count_col_last_at), slot_cstring(scan.slot, count_col_latest)});
-	index_scan_close(&scan);
+	for (const DismissalRow &row : dismissal_rows_read({}))
+		if (row.key == count_key)
+			all.append({row.queue_id, row.weight, row.at, row.text});
 	return all;
 }
 

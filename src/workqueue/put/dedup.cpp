@@ -8,8 +8,6 @@
  */
 #include "workqueue/put/dedup.h"
 
-#include <string_view>
-
 #include "message/dead_letters.h"
 #include "message/headers.h"
 #include "message/type_header.h"
@@ -275,7 +273,7 @@ is_job_of_another(const core::Uuid &id, Oid role)
 				  {Table::dead_letters, dead_col_message_id + 1, dead_col_headers, false},
 				  {Table::finished_jobs, finished_col_message_id + 1, finished_col_headers, false}};
 	Snapshot snapshot = register_latest_snapshot();
-	const JsonbValue *producer = nullptr;
+	Name producer = {};
 	bool exists = false;
 
 	PushActiveSnapshot(snapshot);
@@ -286,14 +284,12 @@ is_job_of_another(const core::Uuid &id, Oid role)
 		index_scan_open(&scan, places[i].table, {places[i].id}, AccessShareLock, snapshot, places[i].is_unique);
 		exists = index_scan_first(&scan, {&id});
 		if (exists && !slot_attisnull(scan.slot, places[i].headers + 1))
-			producer = jsonb_member(DatumGetJsonbPCopy(slot_datum(scan.slot, places[i].headers)), producer_header);
+			producer = jsonb_string(DatumGetJsonbPCopy(slot_datum(scan.slot, places[i].headers)), producer_header);
 		index_scan_close(&scan);
 	}
 	PopActiveSnapshot();
 	UnregisterSnapshot(snapshot);
-	return exists && (producer == nullptr || producer->type != jbvString ||
-					  std::string_view(producer->val.string.val, (Size) producer->val.string.len) !=
-						  GetUserNameFromId(role, false));
+	return exists && name_view(producer) != GetUserNameFromId(role, false);
 }
 
 [[noreturn]] void
@@ -301,7 +297,6 @@ raise_key_of_job_locked(const core::Uuid &id)
 {
 	ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not lock the dedup_key of job %s", uuid_text(id)),
 					errdetail("Another open transaction has used the same key."), errhint("Retry the transaction.")));
-	pg_unreachable();
 }
 
 enum class Reclaim
@@ -339,16 +334,13 @@ duplicate_job_argument(FunctionCallInfo fcinfo, int argno)
 	constexpr const char *names[] = {"drop", "replace", "error"};
 	const char *given;
 
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("on_duplicate");
+	require_argument(fcinfo, argno, "on_duplicate");
 	given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 	for (Size i = 0; i < lengthof(names); i++)
 		if (strcmp(given, names[i]) == 0)
 			return (DuplicateJob) i;
-	ereport(ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for on_duplicate", excerpt(given)),
-			 errhint("Valid values are drop, replace, and error.")));
-	pg_unreachable();
+	raise_invalid(errmsg("invalid value \"%s\" for on_duplicate", excerpt(given)),
+				  errhint("Valid values are drop, replace, and error."));
 }
 
 core::Uuid
@@ -364,7 +356,6 @@ raise_dedup_key_locked(Name dedup_key, const char *queue)
 					errmsg("could not lock dedup_key \"%s\" of queue \"%s\" within queen.flush_timeout",
 						   name_to_cstring(dedup_key), queue),
 					errdetail("Another open transaction has used the same key."), errhint("Retry the transaction.")));
-	pg_unreachable();
 }
 
 bool
@@ -428,10 +419,9 @@ work_dedup_insist(PutTarget *target, const core::Uuid &hash, const core::Uuid &i
 		raise_key_of_job_locked(id);
 	if (result == Reclaim::taken ||
 		(hash != core::Uuid{} && job_note_exists(target->queue.log_id, id, JobNote::passed)))
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("dead job %s has the same dedup_key as a newer job", uuid_text(id)),
-						errdetail("Its work may be done twice."),
-						errhint("Remove it with queen.delete_dead(), or pass out_of_order => true.")));
+		raise_wrong_state(errmsg("dead job %s has the same dedup_key as a newer job", uuid_text(id)),
+						  errdetail("Its work may be done twice."),
+						  errhint("Remove it with queen.delete_dead(), or pass out_of_order => true."));
 }
 
 bool
@@ -479,13 +469,11 @@ work_dedup_expire_step(BlockNumber *next)
 {
 	constexpr BlockNumber blocks = 32; /* each row costs index lookups */
 	MessageTable messages;
-	QueueTable queues;
 	TimerTable timers;
 	IndexScan letters;
 	QueueRow queue = {};
 	bool more;
 
-	queue_table_open(&queues, AccessShareLock);
 	timer_table_open(&timers, AccessShareLock);
 	message_table_open(&messages, AccessShareLock);
 	index_scan_open(&letters, Table::dead_letters, {dead_col_message_id + 1}, AccessShareLock, SnapshotSelf, false);
@@ -494,7 +482,7 @@ work_dedup_expire_step(BlockNumber *next)
 		const int64 log_id = slot_int8(slot, job_key_col_log_id);
 		const JobKey key = job_key_read(slot);
 
-		if (log_id != queue.log_id && !queue_find_by_log(&queues, log_id, &queue))
+		if (log_id != queue.log_id && !queue_find_by_log(log_id, &queue))
 			return true;
 		for (JobNote note : {JobNote::cancelled, JobNote::replaced})
 			if (job_note_is_row(slot, note))
@@ -525,7 +513,6 @@ work_dedup_expire_step(BlockNumber *next)
 	index_scan_close(&letters);
 	message_table_close(&messages);
 	timer_table_close(&timers);
-	queue_table_close(&queues);
 	return more;
 }
 

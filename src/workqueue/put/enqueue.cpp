@@ -3,8 +3,6 @@
  *
  * Raises. Locks: see put.cpp. Runs in backends, at any isolation level.
  */
-#include <algorithm>
-#include <string_view>
 
 #include "message/arguments.h"
 #include "message/arrays.h"
@@ -13,6 +11,7 @@
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
 #include "server/tables/disk_reserve.h"
@@ -96,7 +95,7 @@ dedup_window_argument(FunctionCallInfo fcinfo, int argno)
 {
 	if (!has_argument(fcinfo, argno))
 		return 0;
-	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "dedup_window", 0, max_dedup_window);
+	return interval_argument(fcinfo, argno, "dedup_window", 0, max_dedup_window);
 }
 
 /* A delay counts from now, or from the clock if that is 0. */
@@ -240,18 +239,17 @@ enqueue_all(Entrance entrance, uint32 count, bool has_dedup_keys, Read read, Job
 		});
 		for (Element &element : elements)
 		{
-			MemoryContext caller = MemoryContextSwitchTo(per_job);
-			NewJob job = job_of(entrance, &element, target.now);
+			with_row_context(per_job, [&] {
+				NewJob job = job_of(entrance, &element, target.now);
 
-			job.message.id = element.id;
-			job.message.order = element.order;
-			(void) new_job_add(&target, entrance, &delayed, &job);
-			if (target.messages.batch.count == RowBatch::size)
-				sort_index_entries(&target.messages.writer);
-			element.id = job.message.id;
-			element.duplicate = job.message.duplicate;
-			MemoryContextSwitchTo(caller);
-			MemoryContextReset(per_job);
+				job.message.id = element.id;
+				job.message.order = element.order;
+				(void) new_job_add(&target, entrance, &delayed, &job);
+				if (target.messages.batch.count == RowBatch::size)
+					sort_index_entries(&target.messages.writer);
+				element.id = job.message.id;
+				element.duplicate = job.message.duplicate;
+			});
 			CHECK_FOR_INTERRUPTS();
 		}
 		std::sort(elements.begin(), elements.end(), [](const Element &a, const Element &b) { return a.at < b.at; });
@@ -355,8 +353,7 @@ job_of_object(const Entrance &entrance, const JsonbValue *object, TimestampTz no
 	JsonbValue null;
 
 	if (!is_object(object))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("a job must be a JSON object"), errhint("%s", hint)));
+		raise_invalid(errmsg("a job must be a JSON object"), errhint("%s", hint));
 	InitFunctionCallInfoData(*fcinfo, nullptr, job_args, InvalidOid, nullptr, nullptr);
 	json_fields_read(object->val.binary.data, {job_fields, (Size) (in_flow ? flow_job_args : job_args) - arg_message},
 					 &fcinfo->args[arg_message], "field");
@@ -372,9 +369,8 @@ job_of_object(const Entrance &entrance, const JsonbValue *object, TimestampTz no
 		has_field(object, "message", jbvNull, &null))
 		fcinfo->args[arg_message] = {JsonbPGetDatum(JsonbValueToJsonb(&null)), false};
 	if (raw != PG_ARGISNULL(arg_message))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg(raw ? "both message and payload are given" : "neither message nor payload is given"),
-						errhint("%s", hint)));
+		raise_invalid(errmsg(raw ? "both message and payload are given" : "neither message nor payload is given"),
+					  errhint("%s", hint));
 	if (raw)
 		fcinfo->args[arg_message] = fcinfo->args[arg_payload];
 
@@ -470,8 +466,7 @@ SQL_FUNCTION(queen_enqueue_many)
 
 	const Entrance entrance = entrance_of_call(fcinfo);
 
-	if (PG_ARGISNULL(1))
-		raise_null_argument("jobs");
+	require_argument(fcinfo, 1, "jobs");
 
 	Jsonb *jobs = PG_GETARG_JSONB_P(1);
 	const auto find_keys = [](Element *element) {
@@ -489,8 +484,8 @@ SQL_FUNCTION(queen_enqueue_many)
 	};
 
 	if (!JB_ROOT_IS_ARRAY(jobs) || JB_ROOT_IS_SCALAR(jobs))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("jobs must be a JSON array"),
-						errhint("For example: [{\"message\": 1}, {\"message\": 2, \"delay\": \"1 hour\"}].")));
+		raise_invalid(errmsg("jobs must be a JSON array"),
+					  errhint("For example: [{\"message\": 1}, {\"message\": 2, \"delay\": \"1 hour\"}]."));
 	InitMaterializedSRF(fcinfo, 0);
 	enqueue_json_array(fcinfo, entrance, jobs, true, find_keys, job_of);
 	return (Datum) 0;

@@ -7,7 +7,6 @@
 #include "workqueue/put/key_holder.h"
 
 #include <array>
-#include <utility>
 
 #include "message/failed_deliveries.h"
 #include "server/calls/uuids.h"
@@ -233,14 +232,13 @@ KeyUser
 job_key_user(int64 log_id, const core::Uuid &hash)
 {
 	KeyUser user = KeyUser::nobody;
-	IndexScan scan;
+	const auto read = [&](TupleTableSlot *slot) {
+		user = row_is_locked(slot) ? KeyUser::other : is_ours(slot) ? KeyUser::self : KeyUser::nobody;
+	};
 
-	if (hash == core::Uuid{})
-		return user;
-	index_scan_open(&scan, Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock);
-	if (index_scan_first(&scan, {log_id, &hash}))
-		user = row_is_locked(scan.slot) ? KeyUser::other : is_ours(scan.slot) ? KeyUser::self : KeyUser::nobody;
-	index_scan_close(&scan);
+	if (hash != core::Uuid{})
+		(void) find_row(Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock,
+						{log_id, &hash}, read);
 	return user;
 }
 

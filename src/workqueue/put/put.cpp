@@ -14,7 +14,6 @@
 #include "server/memory/kept_array.h"
 #include "server/settings.h"
 #include "workqueue/counts/shard_choice.h"
-#include "workqueue/end/ending.h"
 #include "workqueue/put/survivor.h"
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/message_content.h"
@@ -58,16 +57,14 @@ ended(bool committed)
 void
 lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 {
-	QueueTable queues;
 	const LockedLog *note;
 
-	queue_table_open(&queues, RowExclusiveLock);
 	for (int64 locked = 0;;)
 	{
 		const uint64 generation = names_generation();
 
 		CHECK_FOR_INTERRUPTS();
-		queue_ensure(&queues, tenant, name, may_create, queue, QueueKind::work);
+		queue_ensure(tenant, name, may_create, queue, QueueKind::work);
 		queue_use_for_work(queue, hint_for_enqueue);
 		note = note_of(queue->log_id);
 		if (note != nullptr || queue->log_id == locked)
@@ -79,7 +76,6 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 		if (names_generation() == generation)
 			break;
 	}
-	queue_table_close(&queues);
 	if (note == nullptr && notes.count < max_notes)
 	{
 		kept_array_reserve(&notes, 1);
@@ -107,15 +103,11 @@ put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create
 bool
 work_queue_declare(Name name, const char *hint, QueueRow *queue)
 {
-	QueueTable queues;
-
 	if (!queue_find(setting_tenant(), name, queue))
 	{
 		if (!setting_auto_create)
 			return false;
-		queue_table_open(&queues, RowExclusiveLock);
-		queue_ensure(&queues, setting_tenant(), name, true, queue, QueueKind::work);
-		queue_table_close(&queues);
+		queue_ensure(setting_tenant(), name, true, queue, QueueKind::work);
 	}
 	queue_use_for_work(queue, hint);
 	return true;
@@ -178,8 +170,7 @@ put_close(PutTarget *target)
 int16
 priority_argument(FunctionCallInfo fcinfo, int argno)
 {
-	if (PG_ARGISNULL(argno))
-		raise_null_argument("priority");
+	require_argument(fcinfo, argno, "priority");
 	return priority_named(text_to_cstring(PG_GETARG_TEXT_PP(argno)));
 }
 
@@ -189,9 +180,8 @@ priority_named(const char *given)
 	for (int16 priority = priority_low; priority <= priority_high; priority++)
 		if (strcmp(given, priority_text(priority)) == 0)
 			return priority;
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid priority \"%s\"", excerpt(given)),
-					errhint("Valid priorities are high, medium, and low.")));
-	pg_unreachable();
+	raise_invalid(errmsg("invalid priority \"%s\"", excerpt(given)),
+				  errhint("Valid priorities are high, medium, and low."));
 }
 
 int64
@@ -199,7 +189,7 @@ ttl_argument(FunctionCallInfo fcinfo, int argno)
 {
 	if (PG_ARGISNULL(argno))
 		return 0;
-	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "ttl", min_ttl, max_ttl);
+	return interval_argument(fcinfo, argno, "ttl", min_ttl, max_ttl);
 }
 
 int64
@@ -207,7 +197,7 @@ postponement_argument(FunctionCallInfo fcinfo, int argno)
 {
 	if (!has_filter(fcinfo, argno, "delay"))
 		return 0;
-	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "delay", 0, max_message_delay);
+	return interval_argument(fcinfo, argno, "delay", 0, max_message_delay);
 }
 
 int32

@@ -5,8 +5,6 @@
  */
 #include "workqueue/results/result_rows.h"
 
-#include <utility>
-
 #include "server/calls/uuids.h"
 #include "server/tables/step_budget.h"
 #include "wakeup/board.h"
@@ -185,15 +183,7 @@ result_lock(const core::Uuid &key, const char *member, ResultRow *row)
 				row->value = datumCopy(row->value, false, -1);
 		}
 		else
-		{
-			IndexScan dirty;
-
-			index_scan_open_dirty(&dirty, scan.table, scan.index);
-			exists = index_scan_first(&dirty, {&key, name_from_cstring(member)});
-			if (exists && TransactionIdIsValid(dirty.dirty.xmin))
-				wait_for_row_owner(&dirty);
-			index_scan_close(&dirty);
-		}
+			exists = row_has_arrived(scan.table, scan.index, {&key, name_from_cstring(member)}, true);
 		index_scan_close(&scan);
 		if (is_locked || !exists)
 			return is_locked;

@@ -4,8 +4,6 @@
 #ifndef QUEEN_WORKQUEUE_RESULTS_RESULT_ROWS_H
 #define QUEEN_WORKQUEUE_RESULTS_RESULT_ROWS_H
 
-#include <string_view>
-
 #include "core/types.h"
 #include "server/calls/json_writer.h"
 #include "server/tables/table_access.h"

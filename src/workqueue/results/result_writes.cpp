@@ -5,8 +5,6 @@
  */
 #include "workqueue/results/result_writes.h"
 
-#include <algorithm>
-
 #include "message/arguments.h"
 #include "message/entrance.h"
 #include "message/result_fields.h"
@@ -84,9 +82,7 @@ struct ResultWriter
 [[noreturn]] void
 raise_bad_write(const char *message, const char *hint = nullptr)
 {
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s", message),
-					hint != nullptr ? errhint("%s", hint) : 0));
-	pg_unreachable();
+	raise_invalid(errmsg("%s", message), hint != nullptr ? errhint("%s", hint) : 0);
 }
 
 void
@@ -492,8 +488,7 @@ SQL_FUNCTION(queen_write_results)
 	ResultWriter writer = {*setting_tenant()};
 
 	guard_write("queen.write_results()");
-	if (PG_ARGISNULL(0))
-		raise_null_argument("writes");
+	require_argument(fcinfo, 0, "writes");
 	check_no_options(fcinfo);
 	if (!within_flush_timeout([&] { apply_writes(&writer, varlena_bytes(PG_GETARG_DATUM(0))); }))
 		ereport(ERROR, (errcode(errcode_flush_timeout), errmsg("could not lock a result within queen.flush_timeout"),

@@ -3,14 +3,13 @@
  *
  * Raises. Commits after each look, and sleeps without a snapshot or a lock. Runs in backends, also on a standby.
  */
-#include <algorithm>
-#include <utility>
 
 #include "message/awaited_queues.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/clock.h"
 #include "server/memory/containers.h"
+#include "server/memory/row_context.h"
 #include "server/processes/client.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -57,23 +56,13 @@ struct ResultWait
 void
 read_awaited(ResultWait *wait, FunctionCallInfo fcinfo, Name queue)
 {
-	Datum *ids;
-	Datum *versions = nullptr;
-	bool *nulls;
-	bool *no_versions = nullptr;
-	int count;
-	int version_count;
+	require_argument(fcinfo, 1, "ids");
+	const auto [ids, nulls, count] = array_elements(PG_GETARG_ARRAYTYPE_P_COPY(1));
+	const auto [versions, no_versions, version_count] =
+		PG_ARGISNULL(2) ? ArrayElements{nullptr, nullptr, count} : array_elements(PG_GETARG_ARRAYTYPE_P_COPY(2));
 
-	if (PG_ARGISNULL(1))
-		raise_null_argument("ids");
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P_COPY(1), TEXTOID, -1, false, TYPALIGN_INT, &ids, &nulls, &count);
-	version_count = count;
-	if (!PG_ARGISNULL(2))
-		deconstruct_array(PG_GETARG_ARRAYTYPE_P_COPY(2), INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE,
-						  &versions, &no_versions, &version_count);
 	if (version_count != count)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("versions has %d elements, but ids has %d", version_count, count)));
+		raise_invalid(errmsg("versions has %d elements, but ids has %d", version_count, count));
 	for (int i = 0; i < count; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
@@ -129,16 +118,15 @@ look_at_results(ResultWait *wait, bool at_all)
 		if (wait->out.text.len > max_reply_size || !index_scan_first(&scan, {&it->key, Name{"", 0}}))
 			continue;
 
-		MemoryContext caller = MemoryContextSwitchTo(wait->per_row);
-		const ResultRow row = result_read(scan.slot);
+		with_row_context(wait->per_row, [&] {
+			const ResultRow row = result_read(scan.slot);
 
-		if (row.expires_at > now && is_wanted(row, it->version))
-		{
-			result_write_json(&wait->out, it->id, row);
-			found = true;
-		}
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(wait->per_row);
+			if (row.expires_at > now && is_wanted(row, it->version))
+			{
+				result_write_json(&wait->out, it->id, row);
+				found = true;
+			}
+		});
 	}
 	PopActiveSnapshot();
 	index_scan_close(&scan);
@@ -180,8 +168,7 @@ wait_for_results(ResultWait *wait, int64 timeout)
 	board_filter_add(wait->any_key);
 	for (const AwaitedResult &it : wait->awaited)
 		board_filter_add(it.board_key);
-	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
-		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
 	while (!found && monotonic_now() < deadline)
 	{
 		SPI_commit();
@@ -208,11 +195,10 @@ SQL_FUNCTION(queen_wait_results)
 	TupleDesc type = result_row_type(fcinfo);
 	ResultWait wait = {.any_key = result_board_key(nullptr)};
 
-	if (PG_ARGISNULL(3))
-		raise_null_argument("timeout");
+	require_argument(fcinfo, 3, "timeout");
 	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", {}, nullptr, "option");
 
-	int64 timeout = interval_in_range(PG_GETARG_INTERVAL_P(3), "timeout", 0, max_wait);
+	int64 timeout = interval_argument(fcinfo, 3, "timeout", 0, max_wait);
 
 	if (timeout > 0)
 		guard_procedure(fcinfo, "queen.wait_results()",

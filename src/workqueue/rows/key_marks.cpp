@@ -5,8 +5,6 @@
  */
 #include "workqueue/rows/key_marks.h"
 
-#include <tuple>
-
 #include "limits/shared_ledger.h"
 #include "queue/priorities.h"
 #include "server/memory/kept_array.h"

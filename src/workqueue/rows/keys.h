@@ -27,9 +27,7 @@ key_argument(FunctionCallInfo fcinfo, int argno)
 inline Name
 key_of(Jsonb *headers)
 {
-	const JsonbValue *key = jsonb_member(headers, key_header);
-
-	return key != nullptr && key->type == jbvString ? Name{key->val.string.val, key->val.string.len} : Name{};
+	return jsonb_string(headers, key_header);
 }
 
 /* The value of messages.key_hash: from 1 to last_key_hash, or 0 without a key. */

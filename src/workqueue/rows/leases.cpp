@@ -5,7 +5,6 @@
  */
 #include "workqueue/rows/leases.h"
 
-#include "limits/rate_rows.h"
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/rows/message_rows.h"
 

@@ -6,12 +6,10 @@
 #ifndef QUEEN_WORKQUEUE_ROWS_MESSAGE_ROWS_H
 #define QUEEN_WORKQUEUE_ROWS_MESSAGE_ROWS_H
 
-#include "core/types.h"
 #include "limits/admission.h"
 #include "message/delivery_tag.h"
 #include "queue/priorities.h"
 #include "server/pg.h"
-#include "server/tables/relations.h"
 #include "server/tables/row_mover.h"
 #include "workqueue/rows/scan_marks.h"
 

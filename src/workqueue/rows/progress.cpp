@@ -5,8 +5,6 @@
  */
 #include "workqueue/rows/progress.h"
 
-#include <algorithm>
-
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 
@@ -26,11 +24,7 @@ constexpr int64 unix_epoch = (int64) (UNIX_EPOCH_JDATE - POSTGRES_EPOCH_JDATE) *
 double
 progress_number(const JsonbValue *value)
 {
-	if (value == nullptr || value->type != jbvNumeric)
-		return -1;
-
-	const double number =
-		DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric)));
+	const double number = json_float_of(value, -1);
 
 	return number <= max_progress_number ? number : -1;
 }
@@ -52,8 +46,7 @@ progress_checked(Jsonb *reported)
 		const double number = progress_number(jsonb_member(reported, fields[i].name));
 
 		if (!given[i].isnull && number < 0)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-							errmsg("\"%s\" of a progress must be a number from 0 to 1e18", fields[i].name)));
+			raise_invalid(errmsg("\"%s\" of a progress must be a number from 0 to 1e18", fields[i].name));
 		if (!given[i].isnull)
 			appendStringInfo(&out, ", \"%s\": %.15g", fields[i].name, number);
 	}

@@ -7,7 +7,6 @@
 
 #include "server/calls/errors.h"
 #include "server/calls/uuids.h"
-#include "server/settings.h"
 
 namespace queen
 {
@@ -105,7 +104,6 @@ raise_receipt_lost(const pg_uuid_t *message_id)
 			 "The job has been delivered again or has ended, the receipt has been used, or a failover has ended its lease."),
 		 errhint("Roll back the work on the job. For longer work, use a longer visibility_timeout, or call "
 				 "queen.change_visibility() in time.")));
-	pg_unreachable();
 }
 
 void

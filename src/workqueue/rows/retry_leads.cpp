@@ -5,8 +5,6 @@
  */
 #include "workqueue/rows/retry_leads.h"
 
-#include <algorithm>
-
 #include "server/memory/local_cache.h"
 #include "server/memory/shared_cache.h"
 

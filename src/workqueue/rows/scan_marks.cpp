@@ -6,9 +6,6 @@
  */
 #include "workqueue/rows/scan_marks.h"
 
-#include <algorithm>
-#include <tuple>
-
 #include "limits/shared_ledger.h"
 #include "server/memory/kept_array.h"
 #include "server/memory/local_cache.h"

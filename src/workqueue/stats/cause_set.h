@@ -4,10 +4,6 @@
 #ifndef QUEEN_WORKQUEUE_STATS_CAUSE_SET_H
 #define QUEEN_WORKQUEUE_STATS_CAUSE_SET_H
 
-#include <algorithm>
-
-#include "core/error_cause.h"
-#include "core/types.h"
 #include "message/type_header.h"
 
 namespace queen

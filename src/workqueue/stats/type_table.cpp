@@ -6,12 +6,10 @@
  */
 #include "workqueue/stats/type_table.h"
 
-#include <algorithm>
 #include <numeric>
 
 #include "core/bytes.h"
 #include "core/key_hash.h"
-#include "server/memory/shared_memory.h"
 #include "server/settings.h"
 #include "server/stat_file.h"
 
@@ -232,10 +230,10 @@ forget_database(Oid database)
 }
 
 void
-change_slot(Slot *slot, void (*visit)(TypeStats *stats, void *arg), void *arg)
+change_slot(Slot *slot, FunctionRef<void(TypeStats *stats)> visit)
 {
 	LWLockAcquire(&slot->lock, LW_EXCLUSIVE);
-	visit(&slot->stats, arg);
+	visit(&slot->stats);
 	LWLockRelease(&slot->lock);
 }
 
@@ -316,13 +314,8 @@ type_key_hash(const TypeKey &key)
 	return queue_number(key) + core::load_le<uint32>(key.type_hash.bytes);
 }
 
-void
-type_table_init()
-{
-	static constinit SharedPart part = {"queen job types", 0, lay_out, attach_to<table>, forget_database, measure};
-
-	shared_memory_join(&part);
-}
+constinit const SharedPart type_table_shared_part = {"queen job types", 0,		lay_out, attach_to<table>,
+													 forget_database,	measure};
 
 bool
 type_table_exists()
@@ -384,25 +377,25 @@ type_table_next(Oid install_id, int64 queue_id, uint32 *at, TypeStats *copy)
 }
 
 void
-type_table_change(Oid install_id, void (*visit)(TypeStats *stats, void *arg), void *arg)
+type_table_change(Oid install_id, FunctionRef<void(TypeStats *stats)> visit)
 {
 	if (table == nullptr)
 		return;
 	LWLockAcquire(&table->lock.lock, LW_SHARED);
 	for (Slot &slot : slots())
 		if (is_of(slot, install_id, 0))
-			change_slot(&slot, visit, arg);
+			change_slot(&slot, visit);
 	LWLockRelease(&table->lock.lock);
 }
 
 void
-type_table_change(const TypeKey &key, void (*visit)(TypeStats *stats, void *arg), void *arg)
+type_table_change(const TypeKey &key, FunctionRef<void(TypeStats *stats)> visit)
 {
 	if (table == nullptr)
 		return;
 	LWLockAcquire(&table->lock.lock, LW_SHARED);
 	if (Slot *slot = *link_of(key))
-		change_slot(slot, visit, arg);
+		change_slot(slot, visit);
 	LWLockRelease(&table->lock.lock);
 }
 

@@ -12,6 +12,8 @@
 #include "core/job_figures.h"
 #include "core/types.h"
 #include "message/type_header.h"
+#include "server/function_ref.h"
+#include "server/memory/shared_memory.h"
 #include "workqueue/stats/cause_set.h"
 
 namespace queen
@@ -58,8 +60,7 @@ struct TypeStats
 	CauseSet causes; /* of the present streak */
 };
 
-/* Called once by _PG_init. */
-void type_table_init();
+extern const SharedPart type_table_shared_part;
 
 bool type_table_exists();
 
@@ -71,10 +72,10 @@ void type_table_unlock(TypeStats *stats);
 bool type_table_next(Oid install_id, int64 queue_id, uint32 *at, TypeStats *copy);
 
 /* Call visit(stats) for each type of this database, under its lock, so it may change the figures but must not raise. */
-void type_table_change(Oid install_id, void (*visit)(TypeStats *stats, void *arg), void *arg);
+void type_table_change(Oid install_id, FunctionRef<void(TypeStats *stats)> visit);
 
 /* The same for one type, if it has a slot. Unlike type_table_lock, this does not count as its use. */
-void type_table_change(const TypeKey &key, void (*visit)(TypeStats *stats, void *arg), void *arg);
+void type_table_change(const TypeKey &key, FunctionRef<void(TypeStats *stats)> visit);
 
 enum class Forget
 {

@@ -5,8 +5,6 @@
  */
 #include "workqueue/steps/news.h"
 
-#include <utility>
-
 #include "server/calls/uuids.h"
 #include "server/clock.h"
 #include "server/processes/agenda.h"

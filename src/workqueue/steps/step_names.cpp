@@ -5,8 +5,6 @@
  */
 #include "workqueue/steps/step_names.h"
 
-#include <algorithm>
-
 #include "workqueue/steps/step_rows.h"
 
 namespace queen

@@ -65,16 +65,7 @@ check_room(const JobStep &step)
 bool
 has_arrived(const IndexScan *seen, const JobRef &job, const char *name, bool wait)
 {
-	IndexScan scan;
-
-	index_scan_open_dirty(&scan, seen->table, seen->index);
-
-	const bool found = index_scan_first(&scan, {job.queue_id, &job.id, name_from_cstring(name)});
-
-	if (found && wait && TransactionIdIsValid(scan.dirty.xmin))
-		wait_for_row_owner(&scan);
-	index_scan_close(&scan);
-	return found;
+	return row_has_arrived(seen->table, seen->index, {job.queue_id, &job.id, name_from_cstring(name)}, wait);
 }
 
 } // namespace
@@ -271,7 +262,6 @@ raise_too_many_steps(const JobRef &job)
 	ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 					errmsg("job %s cannot have more than %d steps", uuid_text(job.id), max_steps),
 					errhint("Give parts of the work to children, or go on in a new job.")));
-	pg_unreachable();
 }
 
 void

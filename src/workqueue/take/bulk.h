@@ -4,8 +4,6 @@
 #ifndef QUEEN_WORKQUEUE_TAKE_BULK_H
 #define QUEEN_WORKQUEUE_TAKE_BULK_H
 
-#include <algorithm>
-
 #include "workqueue/rows/receipts.h"
 #include "workqueue/take/take_state.h"
 

@@ -115,11 +115,8 @@ dequeue_call(FunctionCallInfo fcinfo, const char *function, DeliveryForm form)
 		dequeue.queue = queue_argument(fcinfo, Right::consumer);
 		dequeue.max_messages = count_argument(fcinfo, 1, "max_messages", 1, max_dequeue_messages);
 		if (!PG_ARGISNULL(2))
-			dequeue.visibility =
-				interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", min_visibility, max_visibility);
-		if (PG_ARGISNULL(3))
-			raise_null_argument("wait");
-		wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, max_wait);
+			dequeue.visibility = interval_argument(fcinfo, 2, "visibility", min_visibility, max_visibility);
+		wait = interval_argument(fcinfo, 3, "wait", 0, max_wait);
 	});
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	if (form == DeliveryForm::delivery)

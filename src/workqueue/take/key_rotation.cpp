@@ -5,8 +5,6 @@
  */
 #include "workqueue/take/key_rotation.h"
 
-#include <algorithm>
-
 #include "server/memory/local_cache.h"
 #include "server/transactions/test_mode.h"
 #include "workqueue/rows/key_marks.h"

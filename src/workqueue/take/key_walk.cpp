@@ -5,8 +5,6 @@
  */
 #include "workqueue/take/key_walk.h"
 
-#include <tuple>
-
 namespace queen
 {
 

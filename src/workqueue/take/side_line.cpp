@@ -6,8 +6,6 @@
  */
 #include "workqueue/take/side_line.h"
 
-#include <algorithm>
-
 #include "server/memory/row_context.h"
 #include "workqueue/take/fairness.h"
 

@@ -13,7 +13,6 @@
 #include "workqueue/rows/receipts.h"
 #include "workqueue/take/fairness.h"
 #include "workqueue/take/take_limits.h"
-#include "workqueue/take/write_delivery.h"
 
 namespace queen
 {

@@ -41,6 +41,11 @@ RowOutcome queue_retry(Take *take, TupleTableSlot *slot);
 /* Make a retry READY again, so that it waits for its key's turn. A waiting call returns, to commit that. */
 RowOutcome line_up(Take *take, TupleTableSlot *slot);
 
+/* ---- write_delivery.cpp: writing the row of a delivered job in the cheapest way. See README.md. Raises ---- */
+
+/* Replace before, which is in the slot, with row. Returns false at once if another transaction has locked or changed it. */
+bool write_delivery(Take *take, TupleTableSlot *slot, const MessageRow *before, MessageRow *row);
+
 } // namespace queen
 
 #endif

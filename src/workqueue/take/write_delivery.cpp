@@ -1,9 +1,9 @@
 /*
- * write_delivery.cpp: a delivery as one update, as two, or as a move. See write_delivery.h.
+ * write_delivery.cpp: a delivery as one update, as two, or as a move. See take_row.h.
  *
  * Raises. Locks: the row, without waiting, to the end of the transaction. Runs in backends.
  */
-#include "workqueue/take/write_delivery.h"
+#include "workqueue/take/take_row.h"
 
 #include "message/storage.h"
 #include "workqueue/rows/receipts.h"
