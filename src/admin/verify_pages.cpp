@@ -108,7 +108,7 @@ note_links(FileCheck *check, Buffer buffer)
 	if (P_ISMETA(tree))
 		link(BTPageGetMeta(page)->btm_root);
 	else if (!P_ISLEAF(tree) && !P_IGNORE(tree))
-		for (OffsetNumber at = P_FIRSTDATAKEY(tree); at <= PageGetMaxOffsetNumber(page); at++)
+		for (OffsetNumber at = PageGetMaxOffsetNumber(page); at >= P_FIRSTDATAKEY(tree); at--)
 			link(BTreeTupleGetDownLink((IndexTuple) PageGetItem(page, PageGetItemId(page, at))));
 }
 
