@@ -37,7 +37,8 @@ def owner_for(known: BucketMap, call: Call[Any]) -> Owner | None:
 
 
 async def send(known: BucketMap, call: Call[Any], is_async: bool) -> Any:
-    while call.route[0] in ("work", "log") and (owner := owner_for(known, call)):
+    is_send = call.route[0] in ("work", "log")
+    while is_send and (owner := owner_for(known, call)):
         try:
             return await owner.node.send(call.on_node(owner.node.number, owner.epoch), is_async)
         except CannotConnect:
@@ -48,6 +49,5 @@ async def send(known: BucketMap, call: Call[Any], is_async: bool) -> Any:
                 raise
             if error.sqlstate == "QN005":
                 await known.refresh(0, is_async)
-                call = replace(call, sleep=_LONGEST_MOVE)
             break
-    return await known.proxy.send(call, is_async)
+    return await known.proxy.send(replace(call, sleep=_LONGEST_MOVE) if is_send else call, is_async)

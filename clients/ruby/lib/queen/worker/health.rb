@@ -43,6 +43,11 @@ module Queen
 
       private
 
+      # Without free descriptors, WEBrick would try again at once, and take the interpreter from the jobs.
+      def accept_client(server)
+        super.tap { |client| sleep 0.1 unless client }
+      end
+
       def endpoint(address)
         parts = ADDRESS.match(address.scrub)
         port = parts ? parts[:port].to_i : 0
