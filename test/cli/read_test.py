@@ -127,6 +127,8 @@ def other_values():
     equal(messages("-", '[1, [2], "x", null]\n[3]\n', "--input", "json"), [1, [2], "x", None, 3])
     equal(messages("-", '[1, [2]]\n\n"x"\n3', "--input", "ndjson"), [[1, [2]], "x", 3])
     equal(messages("-", '{"ids": [1, 2], "n": 2}', "--input", "json", "--root", "ids"), [1, 2])
+    for text in ("007", "2026-03-04", "truefalse"):
+        fails(["line 1: invalid JSON"], "-", text, "--input", "json")
     for text in ("1, 2", "1] [2", "1]", "tru", "01", '"a" "b"'):
         fails(["line 1: invalid JSON"], "-", text, "--input", "ndjson")
 
@@ -190,6 +192,11 @@ def skipping():
     fails(["line 3"], "-", '{\n "a": [\n  {"b": "x},\n  {"b": 2}\n ]\n}', "--skip-bad")
     equal(lines("a.csv", b'a,b\n1,"x"y\n2,\xfc\n3,\0\n4,z\n', "--skip-bad"), [5])
     fails(["line 2", "closing quote"], "a.csv", 'a,b\n1,"x\n2,"y"\n', "--skip-bad")
+    equal(messages("-", '{"a":1}\r{bad}\r{"a":3}\n', "--skip-bad"), [{"a": 1}, {"a": 3}])
+    equal(lines("a.csv", b"id,name\n1,\xffx\n2,Bob\n4,\xff\n5,Ed\n", "--skip-bad", "--no-quotes"), [3, 5])
+    for cut in range(-2, 5):
+        text = GOOD * 2 + ('{"b": "' + "x" * (1 << 19))[:(1 << 19) - 2 * len(GOOD) - 2 + cut] + '"}junk\n' + GOOD
+        equal(lines("a.json", text, "--skip-bad"), [1, 2, 4])
     fails(["every message"], "a.json", "x\ny\n", "--skip-bad", "--input=ndjson")
 
 
@@ -344,6 +351,7 @@ def quotes():
     equal(messages("a.csv", "id,size\n1,5\" wide\n"), [{"id": "1", "size": "5\" wide"}])
     equal(messages("a.tsv", 'id\ttext\n1\t"Hi" she said\n', "--no-quotes"), [{"id": "1", "text": '"Hi" she said'}])
     equal(messages("a.csv", table(",", end="\r")), ROWS)
+    equal(messages("a.csv", "id,name\r1,Ann\r2,Bob\n"), [{"id": "1", "name": "Ann"}, {"id": "2", "name": "Bob"}])
     fails(["line 3:", "0x9F"], "a.csv", b"id,name\r1,Ann\r2,M\x9fller\r")
 
 

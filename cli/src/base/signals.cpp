@@ -62,6 +62,8 @@ catch_stop_signals()
 	sigaction(SIGINT, &action, nullptr);
 	sigaction(SIGTERM, &action, nullptr);
 	std::signal(SIGPIPE, SIG_IGN);
+	/* if the caller ignores it, no child's status can be read */
+	std::signal(SIGCHLD, SIG_DFL);
 }
 
 void

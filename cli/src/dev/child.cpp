@@ -56,8 +56,6 @@ Child::Child(std::vector<std::string> command, int output, int folder)
 	sigset_t before;
 
 	std::transform(command.begin(), command.end(), arguments.begin(), [](std::string &word) { return word.data(); });
-	/* if the caller ignores it, no exit status is kept */
-	std::signal(SIGCHLD, SIG_DFL);
 	/* otherwise our handler could swallow the child's SIGINT */
 	sigfillset(&all);
 	pthread_sigmask(SIG_SETMASK, &all, &before);

@@ -199,7 +199,7 @@ Bytes::await_programs()
 
 		close(program.complaints);
 		check_for_stop();
-		if (status == 0 && length == 0)
+		if (status == 0 && (length == 0 || program.name != "bzip2"))
 			continue;
 
 		Error error(fmt::format("could not read {}: {} has {}", name, program.name,

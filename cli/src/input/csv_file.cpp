@@ -214,6 +214,7 @@ read_csv(Reading &reading, const Sample &sample)
 	RowParser parser(dialect);
 	TableReader table(reading, rows_of(reading, sample, dialect), false);
 	const std::int64_t first = std::max<std::int64_t>(table.header_line, declared_separator(sample) != 0 ? 2 : 1);
+	bool awaits_header = table.header_line > 0;
 
 	reading.kind = "a table with the separator " + name_of(dialect.separator);
 	while (in.line() < first && in.next_line())
@@ -222,9 +223,10 @@ read_csv(Reading &reading, const Sample &sample)
 	{
 		const std::int64_t line = in.line();
 		const std::int64_t last_line = in.line(text.size() - 1 - text.ends_with("\r\n"));
+		const bool is_header = std::exchange(awaits_header, false);
 		const auto refuse = [&](const Error &error) {
 			/* without its header or the end of a row, nothing that follows can be trusted */
-			if (line == table.header_line || (parser.is_bad && last_line > line))
+			if (is_header || (parser.is_bad && last_line > line))
 				throw Error(error);
 			reading.refuse(error);
 		};
@@ -245,7 +247,7 @@ read_csv(Reading &reading, const Sample &sample)
 				 std::ranges::count(parser.cells, null_cell) > 0)
 			throw in.error_at(line, "does \\N mean null?",
 							  "Say --input copy if this is the text format of COPY, or --input tsv if it is text.");
-		else if (line != table.header_line)
+		else if (!is_header)
 			table.add(line, last_line, parser.cells);
 	}
 	table.finish();

@@ -3,6 +3,8 @@
  */
 #include "input/csv_rows.h"
 
+#include <utility>
+
 namespace queen::cli
 {
 
@@ -101,6 +103,9 @@ RowParser::feed(std::string_view line)
 	}
 	if (!has_end)
 		parse("\n");
+	/* without quotes, a row is one line, even with the byte that stands for them */
+	if (!dialect_.has_quotes && !std::exchange(is_complete_, true))
+		csv_fini(&parser_, nullptr, nullptr, nullptr);
 	cells.clear();
 	if (dialect_.has_escapes)
 		unescape();

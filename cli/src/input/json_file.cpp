@@ -9,7 +9,7 @@
 #include <rapidjson/reader.h>
 
 #include <algorithm>
-#include <array>
+
 #include <utility>
 
 #include "base/text.h"
@@ -80,6 +80,7 @@ class JsonReader : public rapidjson::BaseReaderHandler<rapidjson::UTF8<>, JsonRe
 	void pass_on();
 	void note_array();
 	void check_for_envelope();
+	std::optional<Error> check_end();
 	std::optional<Error> parse();
 
 	Reading &reading_;
@@ -105,7 +106,7 @@ class JsonReader : public rapidjson::BaseReaderHandler<rapidjson::UTF8<>, JsonRe
 	size_t arrays_ = 0; /* that are open inside it */
 	Message message_;
 	std::optional<Error> fault_;
-	std::array<size_t, most_fields> found_at_ = {}; /* the depth of each field; a name with a dot goes before a path */
+	std::vector<size_t> found_at_; /* the depth of each field; a name with a dot goes before a path */
 };
 
 bool
@@ -151,7 +152,7 @@ JsonReader::consume(size_t count)
 std::string_view
 JsonReader::checked(std::string_view string)
 {
-	if (string.find('\0') != std::string_view::npos && (depth_ || path_ == root_))
+	if (string.find('\0') != std::string_view::npos && !fault_ && (depth_ || path_ == root_))
 		fault_ = in_.error_at(in_.line(at_), "PostgreSQL cannot store \\u0000, which is in the message");
 	return string;
 }
@@ -169,7 +170,7 @@ JsonReader::begin_message(char bracket)
 	consume(text_.find_first_not_of(" \t\r\n,:"));
 	message_.line = in_.line();
 	message_.values.assign(reading_.options.fields.size(), "");
-	found_at_.fill(deepest_json);
+	found_at_.assign(message_.values.size(), deepest_json);
 	depth_ = levels_.size();
 	arrays_ = 0;
 	if (is_listed && text_.starts_with("null"))
@@ -304,6 +305,27 @@ JsonReader::check_for_envelope()
 					   hint + "or --root . if the whole object is one message.");
 }
 
+/* What seems to be a value may be only the beginning of a bad line, or of a word such as 007. */
+std::optional<Error>
+JsonReader::check_end()
+{
+	const bool is_strict = kind_ > InputKind::json;
+
+	if (has_lines_ && at_ == text_.size() && in_.bytes.is_ready_by(Moment::clock::now() + hurried_patience))
+		refill();
+
+	const size_t next = text_.find_first_not_of(kind_ == InputKind::value ? white_space
+												: is_strict				  ? " \t"
+																		  : " \t,",
+												at_);
+
+	if (next == text_.npos ||
+		is_one_of(static_cast<unsigned char>(text_[next]), is_strict ? "\r\n" : "\r\n{[\x1e\xef") ||
+		!(is_strict || has_lines_ || (next == at_ && depth_ && text_[0] != '{')))
+		return std::nullopt;
+	return in_.error_at(in_.line(next), "invalid JSON: the value is followed by " + excerpt(text_.substr(next)));
+}
+
 /* Parses one value at the top, and returns its error of syntax. */
 std::optional<Error>
 JsonReader::parse()
@@ -317,20 +339,10 @@ JsonReader::parse()
 
 	const auto code =
 		parser_.Parse<rapidjson::kParseStopWhenDoneFlag | rapidjson::kParseNumbersAsStringsFlag>(*this, *this).Code();
-	const size_t next = text_.find_first_not_of(kind_ == InputKind::value	 ? white_space
-												: kind_ == InputKind::ndjson ? " \t"
-																			 : " \t,",
-												at_);
 	const size_t at = has_lines_ && depth_ == 0 ? 0 : at_;
 
-	/* what seems to be a message may be only the beginning of a bad line */
-	if (code == rapidjson::kParseErrorNone && next != text_.npos &&
-		(kind_ == InputKind::value ||
-		 (has_lines_ &&
-		  !is_one_of(static_cast<unsigned char>(text_[next]), kind_ == InputKind::ndjson ? "\r\n" : "\r\n{[\x1e\xef"))))
-		return in_.error_at(in_.line(next), "invalid JSON: the value is followed by " + excerpt(text_.substr(next)));
 	if (code == rapidjson::kParseErrorNone)
-		return std::nullopt;
+		return check_end();
 	if (code == rapidjson::kParseErrorTermination)
 		return in_.error_at(in_.line(at_), "too many nested arrays or objects");
 	if (at_ == text_.size())
@@ -352,7 +364,7 @@ JsonReader::read()
 
 	for (;; may_be_envelope_ = false)
 	{
-		while (is_one_of(static_cast<unsigned char>(Peek()), between_values))
+		while (is_one_of(static_cast<unsigned char>(Peek()), kind_ == InputKind::value ? white_space : between_values))
 			consume(++at_);
 		if (text_.empty() && (kind_ != InputKind::value || messages_ > 0))
 			break;
@@ -370,9 +382,8 @@ JsonReader::read()
 			if (!has_lines_ || messages_ > before || in_.line() > line)
 				throw Error(*error);
 			reading_.refuse(*error);
-			in_.next_line();
-			text_ = in_.window();
-			at_ = 0;
+			for (at_ = 0; !is_one_of(Peek(), "\r\n") && at_ < text_.size();)
+				consume(++at_);
 			continue;
 		}
 		if (may_be_envelope_ && !array_paths_.empty())

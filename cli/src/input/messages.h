@@ -40,6 +40,7 @@ struct Field
 	}
 };
 
+/* The order matters: after json come those whose arrays are not opened. */
 enum class InputKind
 {
 	unknown,

@@ -104,8 +104,6 @@ OutputFile::begin_packing()
 	const Descriptor reader(ends[0]);
 	const char *const words[] = {packing->program, "-c", nullptr};
 
-	/* if the caller ignores it, no exit status is kept */
-	std::signal(SIGCHLD, SIG_DFL);
 	posix_spawn_file_actions_init(&actions);
 	posix_spawn_file_actions_adddup2(&actions, reader.get(), STDIN_FILENO);
 	posix_spawn_file_actions_adddup2(&actions, file_.get(), STDOUT_FILENO);
@@ -164,6 +162,9 @@ OutputFile::finish()
 void
 OutputFile::discard()
 {
+	/* it might wait for a reader for ever, or give the fragment a valid end */
+	if (packer_ != 0)
+		kill(packer_, SIGKILL);
 	end_packing();
 	if (!temporary_.empty())
 		unlink(temporary_.c_str());

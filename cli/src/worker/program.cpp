@@ -526,8 +526,6 @@ class ProgramHandler : public Handler
 HandlerFactory
 program_handlers(std::vector<std::string> words, Log &log)
 {
-	/* if whoever started the worker ignores it, exit statuses are thrown away */
-	std::signal(SIGCHLD, SIG_DFL);
 
 	const std::shared_ptr<Program> program(new Program{path_of(words.at(0)), std::move(words), log});
 
