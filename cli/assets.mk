@@ -19,7 +19,7 @@ $(BUILD)/assets.cpp: $(BUILD)/assets.sums src/input/workbook.py assets.mk
 		echo "{\"$${file#assets/}\","; $(call literal,$$file); echo '""sv},'; \
 	done; \
 	echo '};'; \
-	echo '#include "input/readers.h"'; \
+	echo '#include "input/messages.h"'; \
 	echo 'const char queen::cli::workbook_script[] ='; $(call literal,src/input/workbook.py); echo ';'; } >$@
 
 $(BUILD)/obj/assets.o: $(BUILD)/assets.cpp src/ui/assets.h $(BUILD)/flags

@@ -1,5 +1,5 @@
 /*
- * csv_file.cpp: finds the separator of CSV and its relatives, and passes their rows on to a table. See readers.h.
+ * csv_file.cpp: finds the separator of CSV and its relatives, and passes their rows on to a table. See messages.h.
  */
 #include <fmt/format.h>
 
@@ -8,7 +8,6 @@
 
 #include "base/text.h"
 #include "input/csv_rows.h"
-#include "input/readers.h"
 #include "input/words.h"
 
 namespace queen::cli

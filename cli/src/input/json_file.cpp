@@ -1,5 +1,5 @@
 /*
- * json_file.cpp: the messages in JSON: one after the other, in arrays, or where --root says. See readers.h.
+ * json_file.cpp: the messages in JSON: one after the other, in arrays, or where --root says. See messages.h.
  *
  * RapidJSON reports each token as it passes, and a message is the input's own text between two such reports, so no
  * number is converted. Only the current message stays in the stream's window; simdjson would need the whole document.
@@ -13,7 +13,7 @@
 #include <utility>
 
 #include "base/text.h"
-#include "input/readers.h"
+#include "input/messages.h"
 #include "input/words.h"
 
 namespace queen::cli

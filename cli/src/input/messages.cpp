@@ -8,7 +8,6 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "input/readers.h"
 #include "input/words.h"
 
 namespace queen::cli

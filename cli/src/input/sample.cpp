@@ -1,12 +1,12 @@
 /*
- * sample.cpp: the beginning of the input, and the formats that it shows to be unreadable. See readers.h.
+ * sample.cpp: the beginning of the input, and the formats that it shows to be unreadable. See messages.h.
  */
 #include <algorithm>
 #include <filesystem>
 #include <ranges>
 
 #include "base/text.h"
-#include "input/readers.h"
+#include "input/messages.h"
 #include "input/words.h"
 
 namespace queen::cli

@@ -1,12 +1,11 @@
 /*
- * workbook.cpp: runs workbook.py, and passes the rows that it prints on to a table. See readers.h.
+ * workbook.cpp: runs workbook.py, and passes the rows that it prints on to a table. See messages.h.
  */
 #include <fmt/format.h>
 
 #include <cstdlib>
 
 #include "base/json_parts.h"
-#include "input/readers.h"
 #include "input/table.h"
 
 namespace queen::cli
