@@ -205,7 +205,7 @@ is_being_dumped()
 						"AND backend_type = 'client backend'");
 }
 
-/* Call it in a subtransaction. It raises 55P03 if it gives up. */
+/* Call it in a subtransaction. It raises 55P03 or 57014 if it gives up. */
 void
 cluster_briefly(Oid table)
 {
@@ -217,7 +217,8 @@ cluster_briefly(Oid table)
 		 {"seq_page_cost", "random_page_cost", "cpu_tuple_cost", "cpu_index_tuple_cost", "cpu_operator_cost"})
 		(void) set_config_option(cost, "0", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 	(void) set_config_option("enable_indexscan", "on", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
-	enable_timeout_after(LOCK_TIMEOUT, max_rewrite_ms);
+	/* a wait for a lock, as on the TOAST table, would disarm LOCK_TIMEOUT */
+	enable_timeout_after(STATEMENT_TIMEOUT, max_rewrite_ms);
 	foreach (cell, pg_parse_query(commands))
 	{
 		PlannedStmt *plan = makeNode(PlannedStmt);
@@ -229,10 +230,34 @@ cluster_briefly(Oid table)
 								nullptr);
 		CommandCounterIncrement();
 	}
-	disable_timeout(LOCK_TIMEOUT, true);
+	disable_timeout(STATEMENT_TIMEOUT, true);
 	CHECK_FOR_INTERRUPTS();
 	if (is_being_dumped())
 		ereport(ERROR, (errcode(ERRCODE_LOCK_NOT_AVAILABLE), errmsg("a dump has begun")));
+}
+
+/* CLUSTER would drop the rows that a damaged primary key lacks. */
+bool
+key_has_all_rows(Table which)
+{
+	int64 missing = 0;
+
+	in_transaction([&] {
+		Relation table = open_table(which, AccessShareLock);
+
+		(void) RelationGetIndexList(table); /* sets rd_pkindex */
+		for (const bool by_key : {false, true})
+		{
+			SysScanDesc scan = systable_beginscan(table, table->rd_pkindex, by_key && OidIsValid(table->rd_pkindex),
+												  GetActiveSnapshot(), 0, nullptr);
+
+			while (systable_getnext(scan) != nullptr)
+				missing += by_key ? -1 : 1;
+			systable_endscan(scan);
+		}
+		table_close(table, NoLock);
+	});
+	return missing == 0;
 }
 
 /* Copy the few rows that keep a table from being truncated to a new file. */
@@ -251,9 +276,11 @@ rewrite_table(const FileUsage &heap)
 			return false;
 
 		ErrorData *error = try_in_subtransaction([&] { cluster_briefly(heap.id); });
+		const bool is_late = GetCurrentTimestamp() >= get_timeout_finish_time(STATEMENT_TIMEOUT);
 
-		disable_timeout(LOCK_TIMEOUT, false);
-		if (error != nullptr && error->sqlerrcode != ERRCODE_LOCK_NOT_AVAILABLE)
+		disable_timeout(STATEMENT_TIMEOUT, false);
+		if (error != nullptr && error->sqlerrcode != ERRCODE_LOCK_NOT_AVAILABLE &&
+			!(error->sqlerrcode == ERRCODE_QUERY_CANCELED && is_late))
 			ReThrowError(error);
 		return true;
 	});
@@ -283,7 +310,7 @@ shrink_heap(Table table, TableUsage usage)
 
 	const int64 used = usage.heap.used + usage.toast.used;
 
-	if (used > max_rewritten_bytes || !fits_on_disk(used + megabyte, usage.disk))
+	if (used > max_rewritten_bytes || !fits_on_disk(used + megabyte, usage.disk) || !key_has_all_rows(table))
 		return SpaceObstacle::none;
 	if (!await_snapshots(table))
 		return SpaceObstacle::snapshot;

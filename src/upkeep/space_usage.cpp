@@ -189,18 +189,21 @@ const char *
 cluster_commands(Oid table)
 {
 	Relation heap = table_open(table, NoLock);
-
-	(void) RelationGetIndexList(heap); /* sets rd_pkindex */
-
+	const List *indexes = RelationGetIndexList(heap); /* sets rd_pkindex */
 	const char *key = get_rel_name(heap->rd_pkindex);
+	const char *mark = "SET WITHOUT CLUSTER";
+	const ListCell *cell;
 
+	foreach (cell, indexes)
+		if (get_index_isclustered(lfirst_oid(cell)))
+			mark = psprintf("CLUSTER ON %s", quote_identifier(get_rel_name(lfirst_oid(cell))));
 	table_close(heap, NoLock);
 	if (key == nullptr)
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						errmsg("table %s has no primary key", relation_name(table))));
-	/* the mark would make a later CLUSTER of the whole database lock this table */
-	return psprintf("CLUSTER %1$s USING %2$s; ALTER TABLE %1$s SET WITHOUT CLUSTER", relation_name(table),
-					quote_identifier(key));
+	/* our mark would replace the user's, and make a later CLUSTER of the whole database lock this table */
+	return psprintf("CLUSTER %1$s USING %2$s; ALTER TABLE %1$s %3$s", relation_name(table), quote_identifier(key),
+					mark);
 }
 
 bool

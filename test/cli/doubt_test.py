@@ -43,6 +43,7 @@ def totals():
         equal(lines("a.csv", text + rest, "--skip-bad"), [2, 3])
         equal(len(lines("a.csv", text + rest, "--accept=totals")), 2 + len(rest.splitlines()))
     equal(lines("a.csv", text + "Total,4,6", "--header-line=1"), [2, 3, 4])
+    fails(["line 4", "totals"], "a.csv", text + "Subtotal,4,6\nCy,1,2\n")
     fails(["line 4", "footnote"], "a.csv", text + "Source: our shop,,\n")
     for rest in ("sum,1,2", "Total Recall,1,2", ",1,2\nCy,1,2\n,3,4", "Max,1,2"):
         equal(len(lines("a.csv", text + rest)), 2 + len(rest.splitlines()))

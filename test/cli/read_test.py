@@ -302,7 +302,8 @@ def unlike_names():
     equal(messages("a.csv", labels + "day;text;sum\n" + 30 * "1.5.2026;rent;7\n"),
           30 * [{"day": "1.5.2026", "text": "rent", "sum": "7"}])
     fails(["line 2", "--header-line 2 if they are the column names"], "a.csv", "Report,May\nid,sum\n1,2\n3,4\n")
-    fails(["line 4", "--header-line 4"], "a.csv", "Customer,ACME\nDate,2026-01-02\n\nsku,qty\nA1,3\n")
+    for value in ("2026-01-02", "March"):
+        fails(["line 4", "--header-line 4"], "a.csv", f"Account,ACME\nDate,{value}\n\nsku,qty\nA1,3\n")
     fails(["line 1", "a title", "--header-line 1 if they are names"], "a.csv", "name,\nAnn,vip\nBob,new\n")
     fails(["line 1", "a title"], "a.csv", '"a","b"\n"1",5,6\n"2",7,8\n', key="a")
     equal(messages("a.csv", ",name\n0,Ann\n1,Bob\n")[0], {"column 1": "0", "name": "Ann"})

@@ -166,7 +166,8 @@ def values():
         "<c><f>1-1</f><v>0</v></c>": "0", '<c t="str"><f>A1</f><v>id</v></c>': "id", '<c t="str"><f/><v/></c>': "",
         '<c t="inlineStr"><is><t> a </t></is></c>': " a ", "#N/A": "#N/A",
         '<r><t>東</t></r> <r><t>京</t></r><rPh sb="0" eb="2"><t>トウキョウ</t></rPh>': "東京",
-        "a_x000D_\nb_x005F_x0041_ _xD83D__xDE00_ _x12": "a\r\nb_x0041_ 😀 _x12"})
+        "a_x000D_\nb_x005F_x0041_ _xD83D__xDE00_ _x12": "a\r\nb_x0041_ 😀 _x12",
+        "ax005F_b _x005F_x000D_": "ax005F_b _x000D_"})
 
 
 @test
@@ -178,6 +179,8 @@ def open_document():
         typed("float", 123, "00123"): "00123", typed("currency", 1234.5, "1.234,50 €"): "1234.5",
         typed("float", 46085, "04.03.26"): "2026-03-04", typed("float", 46085, "46,085.00 EUR"): "46085",
         typed("float", 46085.5, "4 Mar 2026 12:00"): "2026-03-04T12:00:00",
+        typed("time", "PT03H25M42.857142857S", "03:25"): "03:25:42.857", typed("float", 12, "00012 "): "00012",
+        typed("date", "2026-03-04", "4.3.26 00:00"): "2026-03-04T00:00:00",
         typed("float", 0, "0,00"): "0", typed("float", 0, "-"): "0", typed("percentage", 0.12, "12%"): "0.12",
         typed("time", "PT1106049H30M00S", "09:30"): "2026-03-04T09:30:00", typed("float", 1234, "1.234,-"): "1234",
         typed("time", "PT9600H00M00S", "9600:00"): "9600:00:00", typed("float", 1234567, "012.345-67"): "012.345-67",
@@ -211,6 +214,7 @@ def doubtful_cells():
             (in_xlsx("<c><f>SUM(B2:B3)</f><v>5</v></c>"), "sums up", "totals", "5"),
             (in_xlsx("<c><f>SUBTOTAL(109,Orders[name])</f><v>5</v></c>"), "sums up", "totals", "5"),
             (in_ods(('t:formula="of:=SUBTOTAL(9;[.B2:.B3])"', "<x:p>5</x:p>")), "sums up", "totals", "5"),
+            (in_ods(('t:formula="of:=SUBTOTAL(109;[name])"', "<x:p>5</x:p>")), "sums up", "totals", "5"),
             (in_xlsx("hidden"), "filtered", "hidden-rows", "hidden"),
             (in_ods("hidden"), "filtered", "hidden-rows", "hidden")):
         fails(["line 4", cause, f"--accept {accept}"], "-", data)

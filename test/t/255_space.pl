@@ -28,6 +28,7 @@ sub shrinks
 # The jobs that stay are the last rows of their file. The messages of the logs are in the TOAST table.
 sql(q{
 	CREATE EXTENSION amcheck;
+	ALTER TABLE queen.messages CLUSTER ON messages_pkey;
 	CREATE TABLE noise AS SELECT string_agg(sha512(int4send(n)), '') AS bytes FROM generate_series(1, 2000) n;
 	SELECT queen.enqueue_array('backlog', array_fill(to_json(repeat('x', 50))::text, ARRAY[10000])) IS NULL FROM generate_series(1, 11);
 	SELECT queen.enqueue('jobs', to_jsonb(n)) FROM generate_series(1, 5) n;
@@ -75,7 +76,7 @@ sql(q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('light', 100
 wait_for_sql($node, 'SELECT count(*) = 0 FROM pg_index WHERE NOT indisvalid', 'the invalid index to be dropped');
 
 is(sql($rows), $before, 'the rows are unchanged');
-is(sql('SELECT count(*) FROM pg_index WHERE indisclustered'), '0', 'no table is left marked for CLUSTER');
+is(sql('SELECT indexrelid::regclass FROM pg_index WHERE indisclustered'), 'queen.messages_pkey', "the user's mark for CLUSTER stays");
 is($worker->query_safe("SELECT queen.complete($delivery)"), 't', 'a receipt is still valid in the session that knew its row');
 is(sql(q{SELECT string_agg(message::text, '') FROM queen.dequeue('jobs', 10)}), '2345', 'jobs keep their order');
 is(sql(q{SELECT string_agg(message::text, '') FROM queen.dequeue('retries', 10)}), '12345', '... also those that are due at the same time');

@@ -84,6 +84,16 @@ reclaim('off');
 wait_for_sql($node, "SELECT count(*) = 0 FROM $compactor", 'the compactor to end');
 sql('DROP INDEX queen.slow');
 
+my $key = q{WHERE indexrelid = 'queen.messages_pkey'::regclass};
+sql("UPDATE pg_index SET indisready = false, indisvalid = false $key");
+sql(q{UPDATE queen.messages SET message_id = gen_random_uuid() WHERE ctid = (SELECT max(ctid) FROM queen.messages)});
+sql("UPDATE pg_index SET indisready = true, indisvalid = true $key");
+$node->restart;
+is_kept('rows at its end', 'a table whose key lacks a row is not rewritten');
+reclaim('off');
+is(sql(q{SELECT count(message) FROM queen.messages}), '5', '... so the row stays');
+sql('REINDEX INDEX queen.messages_pkey');
+
 # a restart forgets the attempts, after which the compactor would pause ever longer
 $node->restart;
 my ($reader, $dump) = map { background($node) } 1 .. 2;

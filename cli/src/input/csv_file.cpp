@@ -1,13 +1,14 @@
 /*
- * csv_file.cpp: finds the separator of CSV and its relatives, and passes their rows on to a table. See messages.h.
+ * csv_file.cpp: the rows of CSV and its relatives, as libcsv splits them, for a table. See messages.h.
  */
+#include <csv.h>
 #include <fmt/format.h>
 
 #include <ranges>
 #include <utility>
 
 #include "base/text.h"
-#include "input/csv_rows.h"
+#include "input/table.h"
 #include "input/words.h"
 
 namespace queen::cli
@@ -18,6 +19,147 @@ namespace
 
 constexpr const char *quote_hint =
 	"A quote inside a quoted cell is written twice. If quotes mean nothing in this file, say --no-quotes.";
+
+struct Dialect
+{
+	char separator;
+	bool has_quotes = true;
+	bool has_escapes = false; /* COPY's text format */
+	bool is_spaced = false;	  /* spaces around cells are not part of them */
+};
+
+class RowParser
+{
+  public:
+	explicit RowParser(Dialect dialect);
+	RowParser(const RowParser &) = delete;
+	RowParser &operator=(const RowParser &) = delete;
+	~RowParser();
+
+	/* Takes a line with its end, which the last may lack. Returns false if a quoted cell goes on in the next. */
+	bool feed(std::string_view line);
+
+	/* Of the last complete row. */
+	Cells cells;
+	bool is_bad = false; /* text follows a closing quote, or COPY writes no such escape */
+
+  private:
+	size_t parse(std::string_view text);
+	void unescape();
+
+	csv_parser parser_ = {};
+	const Dialect dialect_;
+	bool is_complete_ = true;
+	bool is_out_of_memory_ = false; /* no exception may pass through libcsv */
+	std::vector<std::string> texts_;
+	size_t count_ = 0;
+};
+
+RowParser::RowParser(Dialect dialect) : dialect_(dialect)
+{
+	csv_init(&parser_, CSV_REPALL_NL | CSV_STRICT);
+	csv_set_delim(&parser_, dialect.separator);
+	csv_set_blk_size(&parser_, 1 << 16);
+	/* UTF-8 has no byte 0xff */
+	csv_set_quote(&parser_, dialect.has_quotes ? '"' : 0xff);
+	csv_set_space_func(
+		&parser_,
+		dialect.is_spaced ? [](unsigned char byte) -> int { return byte == ' '; } : [](unsigned char) { return 0; });
+}
+
+RowParser::~RowParser()
+{
+	csv_free(&parser_);
+}
+
+size_t
+RowParser::parse(std::string_view text)
+{
+	const auto on_cell = [](void *cell, size_t size, void *data) noexcept {
+		auto &self = *static_cast<RowParser *>(data);
+
+		try
+		{
+			self.texts_.resize(std::max(self.texts_.size(), self.count_ + 1));
+			self.texts_[self.count_++].assign(static_cast<const char *>(cell), size);
+		}
+		catch (const std::bad_alloc &)
+		{
+			self.is_out_of_memory_ = true;
+		}
+	};
+	const auto on_row = [](int, void *data) noexcept { static_cast<RowParser *>(data)->is_complete_ = true; };
+	const size_t done = csv_parse(&parser_, text.data(), text.size(), on_cell, on_row, this);
+
+	if (is_out_of_memory_ || (done < text.size() && csv_error(&parser_) != CSV_EPARSE))
+		throw std::bad_alloc();
+	return done;
+}
+
+void
+RowParser::unescape()
+{
+	constexpr std::string_view escapes = "bfnrtv\\";
+	constexpr std::string_view meanings = "\b\f\n\r\t\v\\";
+
+	if (count_ == 1 && texts_[0] == "\\.")
+		count_ = 0;
+	for (size_t i = 0; i < count_; i++)
+	{
+		const bool is_null = texts_[i] == null_cell;
+		std::string text;
+
+		for (size_t at = 0; !is_null && at < texts_[i].size(); at++)
+			if (texts_[i][at] != '\\')
+				text += texts_[i][at];
+			else if (const size_t known = escapes.find(texts_[i][++at]); known != std::string_view::npos)
+				text += meanings[known];
+			else if (at == texts_[i].size() && i + 1 < count_)
+			{
+				/* the separator was escaped, so the next cell is the rest of this one */
+				text += dialect_.separator;
+				i++;
+				at = SIZE_MAX;
+			}
+			else
+				is_bad = true;
+		cells.push_back(is_null ? std::string_view(null_cell) : texts_[i] = text);
+	}
+}
+
+bool
+RowParser::feed(std::string_view line)
+{
+	const bool has_end = line.ends_with('\n') || line.ends_with('\r');
+
+	if (is_complete_)
+		count_ = 0;
+	is_bad = is_complete_ = false;
+	for (line.remove_prefix(parse(line)); !line.empty(); line.remove_prefix(parse(line)))
+	{
+		if (parser_.quoted != 0)
+		{
+			csv_fini(&parser_, nullptr, nullptr, nullptr);
+			is_bad = is_complete_ = true;
+			break;
+		}
+		/* a quote in a cell that does not begin with one, as in 5" wide, can only mean itself */
+		csv_set_opts(&parser_, CSV_REPALL_NL);
+		line.remove_prefix(parse(line.substr(0, 1)));
+		csv_set_opts(&parser_, CSV_REPALL_NL | CSV_STRICT);
+	}
+	if (!has_end)
+		parse("\n");
+	/* without quotes, a row is one line, even with the byte that stands for them */
+	if (!dialect_.has_quotes && !std::exchange(is_complete_, true))
+		csv_fini(&parser_, nullptr, nullptr, nullptr);
+	cells.clear();
+	if (dialect_.has_escapes)
+		unescape();
+	else if (is_complete_)
+		cells.assign(texts_.data(), texts_.data() + count_);
+	return is_complete_;
+}
 
 std::string
 name_of(char separator)
@@ -158,7 +300,8 @@ next_csv_row(Stream &in, RowParser &parser)
 			line = first_line_of(in.window().substr(size, is_whole ? std::string_view::npos : 0), in.line_end);
 		}
 		if ((line.empty() && size > 0) || size > longest_row)
-			throw in.error_at(in.line(), "a cell in this row begins with a quote that is never closed", quote_hint);
+			throw in.error_at(in.line(), "a cell in this row begins with a quote that is never closed",
+							  std::string("Is the file complete? ") + quote_hint);
 		if (parser.feed(size == 0 ? without_mark(line) : line))
 			return in.window().substr(0, size + line.size());
 		size += line.size();

@@ -103,7 +103,9 @@ check_header(const Reading &reading, SampleRows table, const SampleRow *above)
 													   names.cells[0].find_first_not_of("abcdefghijklmnopqrstuvwxyz_ ",
 																						1) != std::string::npos));
 	const auto ask = [&](const SampleRow &row, const char *question, const char *hint) {
-		throw reading.in.error_at(row.line, fmt::format("{}: {}?", question, listed(row.cells, 5)),
+		const std::vector cells(std::ranges::find_if_not(row.cells, is_blank), row.cells.end());
+
+		throw reading.in.error_at(row.line, fmt::format("{}: {}?", question, listed(cells, 5)),
 								  fmt::format(fmt::runtime(hint), names.line, row.line));
 	};
 
@@ -125,6 +127,12 @@ check_header(const Reading &reading, SampleRows table, const SampleRow *above)
 		any_column(table.subspan(1), is_text_above_values))
 		ask(table[1], "are these units or names, or is it the first message",
 			"Say --header-line {0} if it is a message, or --header-line {1} if they are the column names. To leave it out, say --header-line {0} --resume-after 1.");
+	/* pairs of label and value may stand above a table that is no wider */
+	for (size_t i = 2; i < std::min<size_t>(table.size(), 20); i++)
+		if (table[i].line > table[i - 1].line + 1 && table[i].filled > 1 && table[i].cells != names.cells &&
+			std::ranges::none_of(table[i].cells, has_digit) && any_column(table.subspan(i), is_text_above_values))
+			ask(table[i], "does the table begin only here",
+				"Say --header-line {1} if it does, or --header-line {0} to send all rows.");
 }
 
 } // namespace

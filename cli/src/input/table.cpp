@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include <ranges>
 #include <utility>
 
 #include "base/text.h"
@@ -19,7 +20,7 @@ clean_name(std::string_view cell)
 {
 	std::string name(cell);
 
-	for (const std::string_view gap : {"\ufeff", "\u00a0", "\t", "\r", "\n", "  "})
+	for (const std::string_view gap : {"\ufeff", "\u00a0", "\t", "\r", "\n", "\v", "\f", "  "})
 		for (size_t at = 0; (at = name.find(gap, at)) != std::string::npos;)
 			name.replace(at, gap.size(), " ");
 	return std::string(without_blanks(name));
@@ -236,6 +237,10 @@ TableReader::add(std::int64_t line, std::int64_t last_line, const Cells &cells)
 			fmt::format("Send each table by itself, or say --header-line {} to begin here. {}", line, to_send_all_));
 	if (is_wary && footers_.size() < most_sample_rows && is_footer(cells, follows_gap))
 		return footers_.push_back({line, {cells.begin(), cells.end()}});
+	/* subtotals stand between messages */
+	if (std::ranges::any_of(footers_ | std::views::transform(&SampleRow::cells) | std::views::join,
+							[](const std::string &cell) { return lower_case(cell).starts_with("subtotal"); }))
+		finish();
 	for (const SampleRow &footer : std::exchange(footers_, {}))
 		take_row(footer.line, {footer.cells.begin(), footer.cells.end()});
 	take_row(line, cells);
@@ -244,9 +249,9 @@ TableReader::add(std::int64_t line, std::int64_t last_line, const Cells &cells)
 void
 TableReader::finish()
 {
-	for (const SampleRow &footer : footers_)
+	for (const SampleRow &footer : std::exchange(footers_, {}))
 		reading_.refuse(
-			in_.error_at(footer.line, "this row at the end looks like totals or a footnote, not like a message",
+			in_.error_at(footer.line, "this row looks like totals or a footnote, not like a message",
 						 to_send_all_ + " Say --accept totals to send totals, or --skip-bad to leave such rows out."));
 }
 

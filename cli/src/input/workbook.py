@@ -25,7 +25,7 @@ def stop(error: str, hint: str) -> NoReturn:
 
 try:
     from openpyxl.cell.read_only import ReadOnlyCell
-    from openpyxl.reader.excel import ExcelReader
+    from openpyxl.reader import excel
     from openpyxl.utils import escape, get_column_letter
     from openpyxl.utils.datetime import WINDOWS_EPOCH, from_excel, from_ISO8601
     from openpyxl.worksheet._reader import FORMULA_TAG, VALUE_TAG, WorkSheetParser
@@ -39,6 +39,7 @@ OFFICE, TABLE, TEXT, STYLE = (f"{{urn:oasis:names:tc:opendocument:xmlns:{name}:1
 # openpyxl has no codes for these built-in formats, which are East Asian and Thai.
 ASIAN_FORMATS = {**dict.fromkeys([*range(27, 37), *range(50, 59), *range(71, 75), 81], "yyyy-mm-dd"),
                  **dict.fromkeys([32, 33, 75, 76, 78, 80], "h:mm"), 77: "yyyy-mm-dd h:mm", 79: "[h]:mm"}
+UNITS_PER_DAY = {"D": 1, "H": 24, "M": 1440, "S": 86400}
 FORMAT_PARTS = re.compile(r'"([^"]*)"|\\(.)|\[(?![hms]+\])[^]]*\]|[_*].|(general|.)', re.IGNORECASE)
 
 
@@ -118,7 +119,7 @@ def with_formula(cell: Cell, formula: str, column: int, has_result: bool) -> Cel
     if not has_result:
         return Cell(cell.text, "cell-errors", "has a formula that was never calculated")
     if re.fullmatch(rf"(of:=)?(SUM\(|SUBTOTAL\(\d+[,;])[[.$]*{letters}[$\d]*:[.$]*{letters}[$\d]*]?\)"
-                    r"|SUBTOTAL\(1\d\d,\w*\[[^]:@#]+]\)", formula):
+                    r"|(of:=)?SUBTOTAL\(1\d\d[,;]\w*\[[^].:@#][^]:@#]*]\)", formula):
         return Cell(cell.text, "totals", "has a formula that sums up other rows")
     return cell
 
@@ -147,9 +148,9 @@ class XlsxParser(WorkSheetParser):  # type: ignore[misc]
         elif kind == "e":
             cell = Cell(value, "cell-errors", f"has the error {value}")
         else:
-            # XML cannot hold control characters, and some writers escape surrogates too
-            cell = Cell(re.sub("(_x(00[01].|D[89A-F]..)_)+", lambda found: str(escape.unescape(found[0])).encode(
-                "utf-16", "surrogatepass").decode("utf-16", "replace"), value) if "_x" in value else value)
+            # XML cannot hold control characters, and some writers escape the halves of surrogate pairs too
+            cell = Cell(escape.unescape(value).encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+                        if "_x" in value else value)
         if (formula := element.findtext(FORMULA_TAG)) is not None:
             # libraries that write workbooks cannot calculate, and leave nothing or 0
             has_result = element.find(VALUE_TAG) is not None if element.get("t") == "str" else (
@@ -165,8 +166,19 @@ class XlsxParser(WorkSheetParser):  # type: ignore[misc]
                 yield Row(number, is_hidden, [cells.get(column + 1, Cell("")) for column in range(max(cells))])
 
 
+def shared_strings(source: IO[bytes]) -> list[str]:
+    """Replaces openpyxl's function, which deletes "x005F_" wherever it stands."""
+    strings = []
+    for _, node in iterparse(source):
+        if node.tag.endswith("}si"):
+            strings.append("".join(text.text or "" for text in node.findall("{*}t") + node.findall("{*}r/{*}t")))
+            node.clear()
+    return strings
+
+
 def xlsx_sheets(file: IO[bytes]) -> list[Sheet]:
-    reader = ExcelReader(file, read_only=True, data_only=True, keep_links=False)
+    excel.read_string_table = shared_strings
+    reader = excel.ExcelReader(file, read_only=True, data_only=True, keep_links=False)
     reader.read()
     if not reader.wb.worksheets or len(reader.wb.sheetnames) < len(reader.parser.sheets):
         stop("is damaged, or in the format Strict Open XML", SAVE_AS)
@@ -192,17 +204,18 @@ def ods_cell(element: Element) -> Cell:
         return Cell(value.upper() if value and kind == "boolean" else value or shown)
     if kind == "date":
         # day 0 comes from a formula that refers to an empty cell
-        return number_cell(0, "d") if value == "1899-12-30" else Cell(time_text(from_ISO8601(value), ":" in shown))
+        moment = from_ISO8601(value if "T" in value else value + "T00:00:00")
+        return number_cell(0, "d") if moment == WINDOWS_EPOCH else Cell(time_text(moment, ":" in shown))
     if kind == "time":
-        days = from_ISO8601(value.lstrip("-")) / timedelta(days=-1 if value[0] == "-" else 1)
-        return number_cell(days, "[h]" if shown.find(":") > 2 else "h")
+        days = sum(float(count) / UNITS_PER_DAY[unit] for count, unit in re.findall(r"([\d.]+)([DHMS])", value))
+        return number_cell(-days if value[0] == "-" else days, "[h]" if shown.find(":") > 2 else "h")
     number, digits = int(value) if value.isdigit() else float(value), re.sub(r"\D", "", shown)
     # under a conditional format, a date is stored as a plain number
     if kind == "float" and 1e4 <= number < 1e5 and re.match(r"\d{1,4}(\W)\w{1,9}\1\d{1,4}\b", shown) and \
             not digits.startswith(str(int(number))):
         return number_cell(number, "d h" if ":" in shown else "d")
     is_padded = kind == "float" and number > 0 and digits.lstrip("0") == value and re.search(r"^\D*0|\d-\d", shown)
-    return Cell(shown) if is_padded else number_cell(number)
+    return Cell(shown.strip()) if is_padded else number_cell(number)
 
 
 def ods_parts(archive: zipfile.ZipFile) -> Iterator[Element]:
@@ -307,5 +320,5 @@ try:
 except OSError as error:
     stop(f"could not be read as a workbook: {error}", "It may be damaged. Also check that TMPDIR has room for a copy.")
 except Exception as error:
-    stop(f"is a damaged workbook or zip archive: {error.__cause__ or error!r}",
+    stop(f"is damaged, or a workbook that openpyxl cannot read: {error.__cause__ or error!r}",
          "Check that the file was written or copied to its end, or open it and save it again.")
