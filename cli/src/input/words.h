@@ -24,14 +24,12 @@ is_one_of(int byte, std::string_view bytes)
 /* Is the word in this list, whose words are separated by spaces? */
 bool is_among(std::string_view word, std::string_view words);
 
+bool has_digit(std::string_view text);
+bool is_blank(std::string_view text);
 bool is_utf8(std::string_view text);
 
 /* Is it UTF-8 without a zero byte? */
 bool is_text(std::string_view text);
-
-bool has_digit(std::string_view text);
-
-bool is_blank(std::string_view text);
 
 /* 7 and 7.0 are one customer, although pandas writes the second as soon as one value is missing. */
 std::string_view without_empty_fraction(std::string_view number);
