@@ -15,10 +15,12 @@ runs_on_glibc() {
 }
 has_own_zstd() { nm "$1" | grep -q ' t ZSTD_decompress' && ! nm -D "$1" | grep ' [^w] ZSTD'; } # the weak ones are hooks for tracers
 has_scripts() {
-	local script
-	for script in "$top"/sql/{released,upgrade}/*.sql; do
-		[ ! -e "$script" ] || ls "$1/${script##*/}" || return # a release has no sql/upgrade
-	done
+	local version release
+	version=$(sed -nE "s/^default_version = '(.*)'/\1/p" "$top/queen.control")
+	ls "$1/queen--$version.sql" || return
+	while read -r release _; do
+		[ "$release" = "$version" ] || ls "$1/queen--$release--$version.sql" || return
+	done <"$top/sql/released/COMMITS"
 }
 # unpack ARCHIVE DEB RPM: into tar, deb and rpm
 unpack() {
@@ -46,7 +48,7 @@ for deb in postgresql-*-queen_*.deb; do
 	check "$major: archive, .deb and .rpm unpack" unpack queen-*-pg"$major"-*.tar.gz "$deb" queen_"$major"-*.rpm
 	check "$major: they have the same libraries" same lib "usr/lib/postgresql/$major/lib" "usr/pgsql-$major/lib"
 	check "$major: and the same scripts" same share "usr/share/postgresql/$major" "usr/pgsql-$major/share"
-	check "$major: among them each release's and each update's" has_scripts "$work/tar/share/extension"
+	check "$major: among them the update from each release" has_scripts "$work/tar/share/extension"
 	check "$major: no symbol is beyond glibc 2.28" runs_on_glibc 2.28 "$work"/tar/lib/queen{,_cluster}.so
 	check "$major: zstd is linked in, and hidden" has_own_zstd "$work/tar/lib/queen.so"
 	check "$major: they have the same licenses" same licenses "usr/share/doc/"{"postgresql-$major-queen","queen_$major"}/licenses
