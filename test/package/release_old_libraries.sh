@@ -19,9 +19,10 @@ verdict "$2: the program finds each library, and none of this machine's" \
 	"$("${loader[@]}" --list "$work/bin/queen" 2>&1 | grep -vF -e "$CACHE/conda/" -e linux-vdso)"
 verdict "$2: they have all its symbols" "$(LD_BIND_NOW=1 "${loader[@]}" "$work/bin/queen" --version 2>&1 >/dev/null || say failed)"
 
+[ "$failed" = 0 ] || exit 1
+
 install /dev/stdin "$work/queen" <<-END
 	#!/usr/bin/env bash
 	GCONV_PATH=${sysroot@Q}/usr/lib64/gconv exec ${loader[*]@Q} ${work@Q}/bin/queen "\$@"
 END
 QUEEN_PROGRAM=$work/queen PATH=$work:$PATH test/cli/run.sh work_url send look ui | sed -E "s/^(not )?ok /&$2: /"
-exit "$failed"
