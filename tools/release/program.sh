@@ -5,12 +5,15 @@
 program_glibc=2.34
 
 # make_program ARGUMENT…: for cli/Makefile. The program runs here to write its manual page and completion.
+#
+# conda's libstdc++ is configured for a glibc without pthread_cond_clockwait(). It would convert each deadline to the wall clock,
+# where time_point::max() overflows, so a thread that waits without a limit would spin.
 make_program() {
 	local libraries=("${system_libraries[@]/#lib/-l}") sysroot
 	sysroot=$("$TOP/tools/need_conda.sh" release-program)
 	sysroot=${sysroot%/bin}/x86_64-conda-linux-gnu/sysroot
 	CXX=$cxx mk -s -C "$TOP/cli" BUILD="$work/cli" CXXFLAGS="${flags[*]} --sysroot=$sysroot -ffile-prefix-map=$TOP/=" \
-		CPPFLAGS= LDFLAGS="$link_flags -Wl,--sysroot=$sysroot -s" \
+		CPPFLAGS=-D_GLIBCXX_USE_PTHREAD_COND_CLOCKWAIT LDFLAGS="$link_flags -Wl,--sysroot=$sysroot -s" \
 		library_flags="-isystem$kit/include -DFMT_HEADER_ONLY -DSIMDJSON_THREADS_ENABLED=1" \
 		libraries="$kit/lib/simdjson.o -lcsv ${libraries[*]%.so.*}" "$@"
 }
