@@ -368,7 +368,9 @@ void
 job_reader_require_queue(const JobReader *reader)
 {
 	if (!reader->has_queue &&
-		!table_has_row(Table::log_timers, {1, 2, 3}, {reader->tenant, reader->name}, reader->snapshot) &&
+		!find_row(
+			reader->timers.table, reader->timers.by_queue, {reader->tenant, reader->name}, [](TupleTableSlot *) {},
+			reader->snapshot) &&
 		!dead_letters_wait_for(reader->tenant, reader->name))
 		raise_queue_not_found(reader->name);
 }

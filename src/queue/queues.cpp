@@ -365,6 +365,8 @@ queue_lock_briefly(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
 	bool found = false;
 
+	/* the timeout is for the row, not for DDL on the table */
+	table_close(open_table(Table::queues, RowExclusiveLock), NoLock);
 	if (!within_flush_timeout([&] { found = queue_lock(tenant, name, row); }))
 		raise_queue_locked(name);
 	return found;

@@ -41,11 +41,19 @@ constexpr int max_unpacked = 50;
 void
 windows_open(Windows *windows)
 {
+	IndexScan scan;
+	QueueRow row;
+
 	windows->of_log.create("queen windows of logs");
 	windows->of_partition.create("queen windows of partitions");
-	queues_each(nullptr, [&](const QueueRow *row) {
-		*windows->of_log.enter(row->log_id) = {row->log_id, row->log_id, row->options.dedup_window};
-	});
+	/* a scan of the heap would take a predicate lock on all queues */
+	index_scan_open(&scan, Table::queues, {queue_col_id + 1}, AccessShareLock);
+	for (index_scan_start(&scan); index_scan_next(&scan);)
+	{
+		queue_row_from_slot(scan.slot, &row);
+		*windows->of_log.enter(row.log_id) = {row.log_id, row.log_id, row.options.dedup_window};
+	}
+	index_scan_close(&scan);
 	partition_table_open(&windows->partitions, AccessShareLock);
 }
 

@@ -61,12 +61,15 @@ tenant_of_role(Oid role)
 
 	if (last.role != role || last.transaction != transaction)
 	{
+		/* a shared catalog has no fast path, so the four scans share one lock */
+		LockRelationOid(DbRoleSettingRelationId, AccessShareLock);
 		last.role = InvalidOid;
 		last.tenant = {};
 		/* as at a login, the most specific one counts */
 		last.is_set = find_setting(MyDatabaseId, role, &last.tenant) || find_setting(InvalidOid, role, &last.tenant) ||
 					  find_setting(MyDatabaseId, InvalidOid, &last.tenant) ||
 					  find_setting(InvalidOid, InvalidOid, &last.tenant);
+		UnlockRelationOid(DbRoleSettingRelationId, AccessShareLock);
 		last.transaction = transaction;
 		last.role = role;
 	}
