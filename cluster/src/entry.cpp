@@ -270,10 +270,7 @@ find_route(FmgrInfo *entry, const char *name)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_cluster_entry)
-
-Datum
-queen_cluster_entry(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_entry)
 {
 	/* a copy, because the executor sets constant arguments only once */
 	const Size size = SizeForFunctionCallInfo(PG_NARGS());

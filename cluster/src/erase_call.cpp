@@ -83,11 +83,8 @@ queen_cluster_pass_notice(void *arg, const PGresult *notice)
 }
 }
 
-QUEEN_FUNCTION(queen_cluster_erase_on)
-
 /* queen_proxy.erase_on(node, tenant, the arguments of queen.erase, all as text) returns bigint */
-Datum
-queen_cluster_erase_on(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_erase_on)
 {
 	const int node = node_argument(fcinfo);
 	const char *texts[1 + erase_arguments];

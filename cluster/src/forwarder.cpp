@@ -73,12 +73,8 @@ queen_cluster_forwarder_main(Datum arg)
 	}
 }
 
-QUEEN_FUNCTION(queen_cluster_wake_forwarder)
-QUEEN_FUNCTION(queen_cluster_flush_wal)
-
 /* queen_proxy.flush_wal() returns pg_lsn: flushes up to this transaction's last write, and returns that position */
-Datum
-queen_cluster_flush_wal(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_flush_wal)
 {
 	check_version();
 	if (XactLastRecEnd != InvalidXLogRecPtr)
@@ -87,8 +83,7 @@ queen_cluster_flush_wal(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.wake_forwarder() returns void */
-Datum
-queen_cluster_wake_forwarder(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_wake_forwarder)
 {
 	check_version();
 	hints_send(outbox_channel, 0);

@@ -95,11 +95,8 @@ append_keyword(StringInfo connection, const char *keyword, const char *value)
 	appendStringInfoChar(connection, '\'');
 }
 
-QUEEN_FUNCTION(queen_cluster_options_of)
-
 /* queen_proxy.options_of(connection) returns text; strict. The value of the keyword options, also from a service file. */
-Datum
-queen_cluster_options_of(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_options_of)
 {
 	PQconninfoOption *options = completed_options(text_to_cstring(PG_GETARG_TEXT_PP(0)));
 	const char *value = value_of(options, "options");

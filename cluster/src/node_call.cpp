@@ -315,47 +315,34 @@ is_refusal(const char *message)
 	return strcmp(message, "queen.tenant is not set") == 0 || recall(Topic::refusal, 0, -1) == string_hash(message);
 }
 
-QUEEN_FUNCTION(queen_cluster_is_refusal)
-QUEEN_FUNCTION(queen_cluster_is_packed)
-QUEEN_FUNCTION(queen_cluster_ask)
-QUEEN_FUNCTION(queen_cluster_ask_for_tenant)
-QUEEN_FUNCTION(queen_cluster_change)
-QUEEN_FUNCTION(queen_cluster_change_for_tenant)
-
 /* queen_proxy.is_refusal(message) returns boolean; strict */
-Datum
-queen_cluster_is_refusal(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_is_refusal)
 {
 	PG_RETURN_BOOL(is_refusal(text_to_cstring(PG_GETARG_TEXT_PP(0))));
 }
 
 /* queen_proxy.is_packed(name) returns boolean; strict. Only the install script calls it. */
-Datum
-queen_cluster_is_packed(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_is_packed)
 {
 	PG_RETURN_BOOL(routine_find(text_to_cstring(PG_GETARG_TEXT_PP(0))) != nullptr);
 }
 
-Datum
-queen_cluster_ask(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_ask)
 {
 	return call_from_sql(fcinfo, false, false);
 }
 
-Datum
-queen_cluster_ask_for_tenant(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_ask_for_tenant)
 {
 	return call_from_sql(fcinfo, false, true);
 }
 
-Datum
-queen_cluster_change(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_change)
 {
 	return call_from_sql(fcinfo, true, false);
 }
 
-Datum
-queen_cluster_change_for_tenant(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_change_for_tenant)
 {
 	return call_from_sql(fcinfo, true, true);
 }

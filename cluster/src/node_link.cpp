@@ -270,39 +270,29 @@ raise_error(ErrorData *error)
 	pg_unreachable();
 }
 
-QUEEN_FUNCTION(queen_cluster_check_writable)
-QUEEN_FUNCTION(queen_cluster_is_away)
-QUEEN_FUNCTION(queen_cluster_least_epoch)
-QUEEN_FUNCTION(queen_cluster_failure_reason)
-QUEEN_FUNCTION(queen_cluster_connect)
-
 /* queen_proxy.check_writable(routine) returns void; strict */
-Datum
-queen_cluster_check_writable(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_check_writable)
 {
 	guard_change(text_to_cstring(PG_GETARG_TEXT_PP(0)));
 	PG_RETURN_VOID();
 }
 
 /* queen_proxy.is_away(node) returns boolean */
-Datum
-queen_cluster_is_away(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_is_away)
 {
 	check_version();
 	PG_RETURN_BOOL(node_is_away(node_argument(fcinfo)));
 }
 
 /* queen_proxy.least_epoch(node) returns bigint: what the listener has heard. */
-Datum
-queen_cluster_least_epoch(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_least_epoch)
 {
 	check_version();
 	PG_RETURN_INT64(news_of(node_argument(fcinfo)).least_epoch);
 }
 
 /* queen_proxy.failure_reason(node) returns text: why its connection has failed last; null means the node that has failed last */
-Datum
-queen_cluster_failure_reason(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_failure_reason)
 {
 	check_version();
 
@@ -314,8 +304,7 @@ queen_cluster_failure_reason(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.connect(node, only_detour) returns void; strict. Makes sure that PL/Proxy has a connection. */
-Datum
-queen_cluster_connect(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_connect)
 {
 	check_version();
 

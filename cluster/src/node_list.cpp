@@ -114,11 +114,8 @@ string_hash(const char *connection)
 	return hash_bytes((const unsigned char *) connection, (int) strlen(connection)) | 1;
 }
 
-QUEEN_FUNCTION(queen_cluster_refuse_connection)
-
 /* queen_proxy.refuse_connection(message, hint) returns void; strict. The statement may hold a password, so it is not logged. */
-Datum
-queen_cluster_refuse_connection(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_refuse_connection)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg_internal("%s", text_to_cstring(PG_GETARG_TEXT_PP(0))),

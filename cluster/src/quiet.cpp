@@ -145,20 +145,15 @@ quiet_end(const Routine *routine, int node, Arguments arguments)
 		}
 }
 
-QUEEN_FUNCTION(queen_cluster_is_quiet)
-QUEEN_FUNCTION(queen_cluster_note_work)
-
 /* queen_proxy.is_quiet(node, queues, consumer_groups) returns boolean */
-Datum
-queen_cluster_is_quiet(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_is_quiet)
 {
 	check_version();
 	PG_RETURN_BOOL(quiet_are_noted(stamps_of_list(node_argument(fcinfo), fcinfo->args[1], fcinfo->args[2])));
 }
 
 /* queen_proxy.note_work(node, queue) returns void */
-Datum
-queen_cluster_note_work(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_note_work)
 {
 	check_version();
 	news_note_change(node_argument(fcinfo), hint_channel_of(fcinfo->args[1]));

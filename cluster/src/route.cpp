@@ -250,11 +250,8 @@ route_connect(int node)
 	return connect_to(node, {host, 1, known->hosts.timeout_ms}, Purpose::call);
 }
 
-QUEEN_FUNCTION(queen_cluster_host_in_use)
-
 /* queen_proxy.host_in_use(node) returns integer: its place in the list, from 0 */
-Datum
-queen_cluster_host_in_use(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_host_in_use)
 {
 	check_version();
 	PG_RETURN_INT32(known_route(node_argument(fcinfo))->route.host);

@@ -179,12 +179,8 @@ serve(Datum packed, MemoryContext context)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_cluster_serve)
-QUEEN_FUNCTION(queen_cluster_serve_value)
-
 /* queen_node.serve_value(request text) returns text; strict. For a routine that returns no set. */
-Datum
-queen_cluster_serve_value(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_serve_value)
 {
 	const List *replies = serve(PG_GETARG_DATUM(0), CurrentMemoryContext);
 
@@ -195,8 +191,7 @@ queen_cluster_serve_value(PG_FUNCTION_ARGS)
 }
 
 /* queen_node.serve(request text) returns setof text; strict */
-Datum
-queen_cluster_serve(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_serve)
 {
 	FuncCallContext *calls;
 

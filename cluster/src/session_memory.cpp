@@ -68,12 +68,8 @@ milliseconds_now()
 	return GetCurrentTimestamp() / 1000 + (int64) (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * SECS_PER_DAY * 1000;
 }
 
-QUEEN_FUNCTION(queen_cluster_remember)
-QUEEN_FUNCTION(queen_cluster_recall)
-
 /* queen_proxy.remember(topic, index, value) returns void */
-Datum
-queen_cluster_remember(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_remember)
 {
 	check_version();
 
@@ -86,8 +82,7 @@ queen_cluster_remember(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.recall(topic, index) returns bigint */
-Datum
-queen_cluster_recall(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_recall)
 {
 	const Cell *cell;
 

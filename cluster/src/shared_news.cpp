@@ -306,12 +306,8 @@ quiet_is_noted(QuietStamp stamp)
 	return proxy != nullptr && stamp.value != 0 && pg_atomic_read_u64(&proxy->stamps[stamp.place]) == stamp.value;
 }
 
-QUEEN_FUNCTION(queen_cluster_hints_received)
-QUEEN_FUNCTION(queen_cluster_listener_refusal)
-
 /* queen_proxy.hints_received(node) returns bigint: null without a listener */
-Datum
-queen_cluster_hints_received(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_hints_received)
 {
 	SharedProxy *proxy = own_proxy();
 
@@ -322,8 +318,7 @@ queen_cluster_hints_received(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.listener_refusal(node) returns text: why the node keeps refusing the listener, or null */
-Datum
-queen_cluster_listener_refusal(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_listener_refusal)
 {
 	check_version();
 

@@ -89,11 +89,8 @@ log_other_version()
 	return logged;
 }
 
-QUEEN_FUNCTION(queen_cluster_is_updated)
-
 /* Only catalogs before 2.0 name this symbol. pg_upgrade creates their functions again, and would fail without it. */
-Datum
-queen_cluster_is_updated(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_is_updated)
 {
 	check_version();
 	PG_RETURN_BOOL(true);

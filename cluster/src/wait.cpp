@@ -211,15 +211,8 @@ begin_procedure(FunctionCallInfo fcinfo, const char *name)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_cluster_wait)
-QUEEN_FUNCTION(queen_cluster_wait_in_transaction)
-QUEEN_FUNCTION(queen_cluster_wait_any)
-QUEEN_FUNCTION(queen_cluster_wait_any_in_transaction)
-QUEEN_FUNCTION(queen_cluster_wait_job)
-
 /* CALL queen_cluster.wait(queue, consumer_group, timeout, partition, INOUT ready) */
-Datum
-queen_cluster_wait(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_wait)
 {
 	TupleDesc desc = begin_procedure(fcinfo, "wait");
 	Datum ready = BoolGetDatum(wait_for_work(fcinfo, true));
@@ -229,15 +222,13 @@ queen_cluster_wait(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.wait(queue, consumer_group, timeout, partition) returns boolean */
-Datum
-queen_cluster_wait_in_transaction(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_wait_in_transaction)
 {
 	PG_RETURN_BOOL(wait_for_work(fcinfo, false));
 }
 
 /* CALL queen_cluster.wait_any(queues, consumer_groups, timeout, INOUT ready_queues, INOUT ready_groups) */
-Datum
-queen_cluster_wait_any(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_wait_any)
 {
 	TupleDesc desc = begin_procedure(fcinfo, "wait_any");
 	Datum results[2];
@@ -248,8 +239,7 @@ queen_cluster_wait_any(PG_FUNCTION_ARGS)
 }
 
 /* queen_proxy.wait_any(queues, consumer_groups, timeout) returns boolean */
-Datum
-queen_cluster_wait_any_in_transaction(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_wait_any_in_transaction)
 {
 	Datum results[2];
 
@@ -257,8 +247,7 @@ queen_cluster_wait_any_in_transaction(PG_FUNCTION_ARGS)
 }
 
 /* CALL queen_cluster.wait_job(queue, message_id, timeout, options, INOUT state, INOUT result, INOUT last_error) */
-Datum
-queen_cluster_wait_job(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_cluster_wait_job)
 {
 	constexpr long first_nap_ms = 10;
 	constexpr int columns = 3;

@@ -168,16 +168,12 @@ check_snapshot()
 
 } // namespace
 
-QUEEN_FUNCTION(queen_verify_segments)
-QUEEN_FUNCTION(queen_verify_mend)
-
 /*
  * queen_internal.verify_segments(repair boolean) returns setof (partition_id, base_offset, problem): the segments in the
  * statement's snapshot that do not decode or print and, without a partition, the rows of other tables that do not
  * print. Checks `repair`, because queen.verify always calls this.
  */
-Datum
-queen_verify_segments(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_verify_segments)
 {
 	MemoryContext per_segment;
 
@@ -206,8 +202,7 @@ queen_verify_segments(PG_FUNCTION_ARGS)
 }
 
 /* queen_internal.verify_mend(what text, bigint, bigint) returns boolean: repair one problem, if possible. */
-Datum
-queen_verify_mend(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_verify_mend)
 {
 	const char *what;
 	int64 first;

@@ -197,11 +197,8 @@ put_with_indexes(FunctionCallInfo fcinfo, Oid heap_id, Oid table, Oid amcheck)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_verify_pages)
-
 /* queen.verify_pages(options) returns setof (table_name, relation, block, error, repair) */
-Datum
-queen_verify_pages(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_verify_pages)
 {
 	check_no_options(fcinfo);
 	InitMaterializedSRF(fcinfo, 0);

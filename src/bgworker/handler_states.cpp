@@ -223,11 +223,8 @@ handler_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const Qu
 						  psprintf("Their messages wait, because %s.", survey.of_all.message), survey.of_all.hint});
 }
 
-QUEEN_FUNCTION(queen_stat_handlers)
-
 /* queen_internal.stat_handlers(options) returns setof record */
-Datum
-queen_stat_handlers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_handlers)
 {
 	NullableDatum skips_locked;
 

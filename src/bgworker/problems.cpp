@@ -222,12 +222,8 @@ put_problem(FunctionCallInfo fcinfo, const Problem &problem, int64 total)
 
 } // namespace
 
-QUEEN_FUNCTION(queen_list_problems)
-QUEEN_FUNCTION(queen_dismiss_problem)
-
 /* queen.list_problems(queue, max_rows, tenant) returns setof record, and stat_problems, which has options and more columns */
-Datum
-queen_list_problems(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_list_problems)
 {
 	const pg_uuid_t *tenant = statistics_tenant_argument(fcinfo, arg_tenant);
 	const bool sees_all_queues = may_use_all_queues(fcinfo, Right::admin);
@@ -266,8 +262,7 @@ queen_list_problems(PG_FUNCTION_ARGS)
 }
 
 /* queen.dismiss_problem(queue, code, consumer_group, subject, options) returns integer */
-Datum
-queen_dismiss_problem(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_dismiss_problem)
 {
 	LocalArray<Problem> problems = {};
 	constexpr JsonField fields[] = {{"restore", BOOLOID}, {"as_seen", TEXTOID, true}};

@@ -62,11 +62,8 @@ put_process(FunctionCallInfo fcinfo, WorkerKind kind, const RegistryEntry *entry
 
 } // namespace
 
-QUEEN_FUNCTION(queen_stat_workers)
-
 /* queen_internal.stat_workers() returns setof record */
-Datum
-queen_stat_workers(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_workers)
 {
 	ProcessRecord launcher;
 	RegistryEntry entry;

@@ -298,22 +298,16 @@ status_of_installation()
 	return items;
 }
 
-QUEEN_FUNCTION(queen_stat_dedup)
-
 /* queen.stat_dedup() returns record. Unlike queen.status(), it waits for no table, so an exporter can use it. */
-Datum
-queen_stat_dedup(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_stat_dedup)
 {
 	const KeyMemoryState state = key_memory_state();
 
 	return make_row(fcinfo, {state.bytes, state.used_bytes, state.partitions, state.full_at != 0});
 }
 
-QUEEN_FUNCTION(queen_status)
-
 /* queen.status() returns setof (item, state, detail, hint) */
-Datum
-queen_status(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_status)
 {
 	const char *newer = describe_newer_catalog();
 

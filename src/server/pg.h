@@ -185,19 +185,15 @@ extern "C"
 #include "server/compat.h"
 
 /*
- * Declare and register a function that SQL calls. Only these, _PG_init and the module's magic are exported: the library
- * is built with hidden visibility.
+ * The head of the definition of a function that SQL calls. Only these, _PG_init and the module's magic are exported: the
+ * library is built with hidden visibility.
  */
-#define QUEEN_FUNCTION(name)                         \
+#define SQL_FUNCTION(name)                           \
 	extern "C"                                       \
 	{                                                \
 	extern PGDLLEXPORT Datum name(PG_FUNCTION_ARGS); \
 	PG_FUNCTION_INFO_V1(name);                       \
-	}
-
-/* The head of its definition. */
-#define SQL_FUNCTION(name) \
-	QUEEN_FUNCTION(name)   \
+	}                                                \
 	Datum name(PG_FUNCTION_ARGS)
 
 #endif

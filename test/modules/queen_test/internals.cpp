@@ -24,9 +24,7 @@ namespace queen
 
 namespace hot = core::hotlist;
 
-QUEEN_FUNCTION(queen_lock_partition)
-Datum
-queen_lock_partition(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_lock_partition)
 {
 	/* first without a timeout */
 	lock_wait(lock_tag(LockClass::append, PG_GETARG_INT64(0)), ExclusiveLock);
@@ -35,9 +33,7 @@ queen_lock_partition(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-QUEEN_FUNCTION(queen_extend_slowly)
-Datum
-queen_extend_slowly(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_extend_slowly)
 {
 	Relation index = index_open(PG_GETARG_OID(0), AccessShareLock);
 
@@ -53,17 +49,13 @@ queen_extend_slowly(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-QUEEN_FUNCTION(queen_ring_floor_step)
-Datum
-queen_ring_floor_step(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_ring_floor_step)
 {
 	guard_take("queen_test_ring_floor_step()");
 	return Int64GetDatum(ring_floor_step());
 }
 
-QUEEN_FUNCTION(queen_false_clear)
-Datum
-queen_false_clear(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_false_clear)
 {
 	const int64 partition_id = PG_GETARG_INT64(2);
 	ServedRing served;
@@ -91,9 +83,7 @@ queen_false_clear(PG_FUNCTION_ARGS)
 	return BoolGetDatum(cleared);
 }
 
-QUEEN_FUNCTION(queen_attend)
-Datum
-queen_attend(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_attend)
 {
 	const hot::Micros end = monotonic_now() + (hot::Micros) PG_GETARG_INT32(0) * 1000;
 	int32 ticks = 0;
@@ -113,9 +103,7 @@ queen_attend(PG_FUNCTION_ARGS)
 	PG_RETURN_INT32(ticks);
 }
 
-QUEEN_FUNCTION(queen_dropped_step)
-Datum
-queen_dropped_step(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_dropped_step)
 {
 	int64 dropped_id = PG_GETARG_INT64(0);
 	int64 next_partition = PG_GETARG_INT64(1);
@@ -126,17 +114,13 @@ queen_dropped_step(PG_FUNCTION_ARGS)
 	return make_row(fcinfo, {dropped_id, next_partition});
 }
 
-QUEEN_FUNCTION(queen_retired_groups_step)
-Datum
-queen_retired_groups_step(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_retired_groups_step)
 {
 	guard_write("queen_test_retired_groups_step()");
 	return BoolGetDatum(retired_groups_step());
 }
 
-QUEEN_FUNCTION(queen_option_rows)
-Datum
-queen_option_rows(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_option_rows)
 {
 	InitMaterializedSRF(fcinfo, 0);
 #define OPTION(name, kind, type, initial, least, most, storage, meaning) \
@@ -146,9 +130,7 @@ queen_option_rows(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-QUEEN_FUNCTION(queen_retention_watch_step)
-Datum
-queen_retention_watch_step(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_retention_watch_step)
 {
 	RetentionWatchState state;
 	int64 next;
@@ -159,9 +141,7 @@ queen_retention_watch_step(PG_FUNCTION_ARGS)
 	return make_row(fcinfo, {next, state.partitions, state.queued, state.walks, state.walking});
 }
 
-QUEEN_FUNCTION(queen_changes)
-Datum
-queen_changes(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_changes)
 {
 	core::Change out[1000];
 	uint64 position;

@@ -69,9 +69,7 @@ __wrap_LWLockAcquire(LWLock *lock, LWLockMode mode)
 }
 /* NOLINTEND(bugprone-reserved-identifier) */
 
-QUEEN_FUNCTION(queen_count_locks)
-Datum
-queen_count_locks(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_count_locks)
 {
 	each_slot([](Oid &relation, bool in_use) { relation = in_use ? relation : InvalidOid; });
 	acquired_count = 0;
@@ -80,9 +78,7 @@ queen_count_locks(PG_FUNCTION_ARGS)
 }
 
 /* A released slot keeps its relation's OID, and the server fills slots in a fixed order. */
-QUEEN_FUNCTION(queen_fast_path)
-Datum
-queen_fast_path(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_fast_path)
 {
 	const bool was_counting = counting;
 	int64 held = 0;
@@ -97,9 +93,7 @@ queen_fast_path(PG_FUNCTION_ARGS)
 	return make_row(fcinfo, {held, peak});
 }
 
-QUEEN_FUNCTION(queen_lwlocks)
-Datum
-queen_lwlocks(PG_FUNCTION_ARGS)
+SQL_FUNCTION(queen_lwlocks)
 {
 	counting = false;
 	InitMaterializedSRF(fcinfo, 0);
