@@ -51,8 +51,8 @@ class JsonReader : public rapidjson::BaseReaderHandler<rapidjson::UTF8<>, JsonRe
 	void read();
 
 	/* clang-format off */
-	char Peek() { return at_ < text_.size() || refill() ? text_[at_] : '\0'; }
-	char Take() { return at_ < text_.size() || refill() ? text_[at_++] : '\0'; }
+	[[gnu::always_inline]] char Peek() { return at_ < text_.size() || refill() ? text_[at_] : '\0'; }
+	[[gnu::always_inline]] char Take() { return at_ < text_.size() || refill() ? text_[at_++] : '\0'; }
 	size_t Tell() const { return at_; }
 	char *PutBegin() { return nullptr; } /* these three are for parsing in place */
 	size_t PutEnd(char *) { return 0; }
