@@ -1,5 +1,5 @@
 # formats.sh: makes archives, packages and images of a folder, in $out; to be sourced by tools/release.sh.
-# shellcheck shell=bash disable=SC2154 # the files of this folder share their variables
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of this folder share their variables
 
 gcc_license='GPL-3.0-or-later WITH GCC-exception-3.1' # of libstdc++ and libgcc
 

@@ -526,7 +526,6 @@ class ProgramHandler : public Handler
 HandlerFactory
 program_handlers(std::vector<std::string> words, Log &log)
 {
-
 	const std::shared_ptr<Program> program(new Program{path_of(words.at(0)), std::move(words), log});
 
 	getrlimit(RLIMIT_NOFILE, &program->file_limit);

@@ -4,6 +4,9 @@
 #ifndef QUEEN_SERVER_CALLS_JSON_SPLIT_H
 #define QUEEN_SERVER_CALLS_JSON_SPLIT_H
 
+#include <algorithm>
+#include <string_view>
+
 namespace queen
 {
 
