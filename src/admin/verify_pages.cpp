@@ -184,7 +184,7 @@ put_with_indexes(FunctionCallInfo fcinfo, Oid heap_id, Oid table, Oid amcheck)
 	const List *indexes = RelationGetIndexList(heap);
 	const ListCell *cell;
 
-	/* TOAST first, because its repair also mends the table, and the table's would fail at it */
+	/* TOAST comes first, because its repair also covers the table, whose own repair would fail on it */
 	if (OidIsValid(heap->rd_rel->reltoastrelid))
 		put_with_indexes(fcinfo, heap->rd_rel->reltoastrelid, table, amcheck);
 	put_damaged_pages(fcinfo, heap_id, table, amcheck);
