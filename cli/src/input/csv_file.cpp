@@ -4,7 +4,6 @@
 #include <csv.h>
 #include <fmt/format.h>
 
-#include <ranges>
 #include <utility>
 
 #include "base/text.h"
@@ -230,8 +229,9 @@ best_separators(const Reading &reading, const Sample &sample)
 																  rows.rbegin()};
 
 		/* each line of a row counts, or a table inside a cell could win */
-		for (const SampleRow &row : rows | std::views::filter(is_equal))
-			score.first += 1 + std::ranges::count(row.cells | std::views::join, '\n');
+		for (const SampleRow &row : rows)
+			for (size_t i = 0; is_equal(row) && i < size; i++)
+				score.first += (i == 0) + std::ranges::count(row.cells[i], '\n');
 		if (separator == '\t' && is_among(sample.extension, ".tsv .tab") && (size > 1 || best.empty()))
 			return {separator};
 		if (score >= best_score)

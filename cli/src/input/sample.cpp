@@ -3,7 +3,6 @@
  */
 #include <algorithm>
 #include <filesystem>
-#include <ranges>
 
 #include "base/text.h"
 #include "input/messages.h"
@@ -91,8 +90,8 @@ take_sample(Stream &in, const ReadOptions &options)
 		in.line_end = '\r';
 	if (const size_t last = sample.text.rfind(in.line_end); !is_all && last != std::string_view::npos && last > blank)
 		sample.text = sample.text.substr(0, last + 1);
-	for (const auto part : std::views::split(sample.text, in.line_end))
-		if (const std::string_view line(part.begin(), part.end()); !is_blank(line))
+	for (size_t at = 0, end = 0; end != std::string_view::npos; at = end + 1)
+		if (const auto line = sample.text.substr(at, (end = sample.text.find(in.line_end, at)) - at); !is_blank(line))
 			sample.lines.push_back(line.substr(0, line.find_last_not_of(white_space) + 1));
 	return sample;
 }

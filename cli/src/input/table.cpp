@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include <ranges>
 #include <utility>
 
 #include "base/text.h"
@@ -238,8 +237,9 @@ TableReader::add(std::int64_t line, std::int64_t last_line, const Cells &cells)
 	if (is_wary && footers_.size() < most_sample_rows && is_footer(cells, follows_gap))
 		return footers_.push_back({line, {cells.begin(), cells.end()}});
 	/* subtotals stand between messages */
-	if (std::ranges::any_of(footers_ | std::views::transform(&SampleRow::cells) | std::views::join,
-							[](const std::string &cell) { return lower_case(cell).starts_with("subtotal"); }))
+	if (std::ranges::any_of(footers_, [](const SampleRow &row) {
+			return lower_case(*std::ranges::find_if_not(row.cells, is_blank)).starts_with("subtotal");
+		}))
 		finish();
 	for (const SampleRow &footer : std::exchange(footers_, {}))
 		take_row(footer.line, {footer.cells.begin(), footer.cells.end()});

@@ -72,7 +72,7 @@ read_workbook(Reading &reading)
 	{
 		add_sample_row(sample, row->line, {row->cells.begin(), row->cells.end()});
 		for (const std::string &cell : row->cells)
-			size += sizeof(cell) + cell.size();
+			size += sizeof(std::string) + cell.size();
 		first_rows.push_back(std::move(*row));
 	}
 	if (sample.empty() && !row)
