@@ -38,11 +38,11 @@ class RowParser
 	/* Takes a line with its end, which the last may lack. Returns false if a quoted cell goes on in the next. */
 	bool feed(std::string_view line);
 
-	/* Of the last complete row. */
-	Cells cells;
+	Cells cells;		 /* of the last complete row */
 	bool is_bad = false; /* text follows a closing quote, or COPY writes no such escape */
 
   private:
+	static void on_cell(void *cell, size_t size, void *data) noexcept;
 	size_t parse(std::string_view text);
 	void unescape();
 
@@ -71,22 +71,23 @@ RowParser::~RowParser()
 	csv_free(&parser_);
 }
 
+void
+RowParser::on_cell(void *cell, size_t size, void *data) noexcept
+try
+{
+	auto &self = *static_cast<RowParser *>(data);
+
+	self.texts_.resize(std::max(self.texts_.size(), self.count_ + 1));
+	self.texts_[self.count_++].assign(static_cast<const char *>(cell), size);
+}
+catch (const std::bad_alloc &)
+{
+	static_cast<RowParser *>(data)->is_out_of_memory_ = true;
+}
+
 size_t
 RowParser::parse(std::string_view text)
 {
-	const auto on_cell = [](void *cell, size_t size, void *data) noexcept {
-		auto &self = *static_cast<RowParser *>(data);
-
-		try
-		{
-			self.texts_.resize(std::max(self.texts_.size(), self.count_ + 1));
-			self.texts_[self.count_++].assign(static_cast<const char *>(cell), size);
-		}
-		catch (const std::bad_alloc &)
-		{
-			self.is_out_of_memory_ = true;
-		}
-	};
 	const auto on_row = [](int, void *data) noexcept { static_cast<RowParser *>(data)->is_complete_ = true; };
 	const size_t done = csv_parse(&parser_, text.data(), text.size(), on_cell, on_row, this);
 
@@ -131,8 +132,12 @@ RowParser::feed(std::string_view line)
 {
 	const bool has_end = line.ends_with('\n') || line.ends_with('\r');
 
-	if (is_complete_)
-		count_ = 0;
+	count_ = is_complete_ ? 0 : count_;
+	/* libcsv goes byte by byte, so it gets the row only from the first quoted cell on, or its end */
+	for (size_t end = 0; is_complete_ && !dialect_.is_spaced && !line.starts_with('"') &&
+						 std::min(end = line.find(dialect_.separator), line.size()) + 3 < line.size();
+		 line.remove_prefix(end + 1))
+		on_cell(const_cast<char *>(line.data()), end, this);
 	is_bad = is_complete_ = false;
 	for (line.remove_prefix(parse(line)); !line.empty(); line.remove_prefix(parse(line)))
 	{

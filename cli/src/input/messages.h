@@ -18,9 +18,6 @@ inline constexpr size_t largest_message = size_t{256} << 20;
 /* A quote that is never closed must not pull the rest of the file into memory. */
 inline constexpr size_t longest_row = size_t{64} << 20;
 
-/* The route, the dedup key and the type. */
-inline constexpr size_t most_fields = 3;
-
 /* How long a reader in a hurry waits for a pipe to bring more. */
 inline constexpr std::chrono::milliseconds hurried_patience(250);
 

@@ -14,15 +14,13 @@ namespace queen::cli
 namespace
 {
 
-using namespace std::string_view_literals;
-
 constexpr size_t sample_size = 1 << 18;
 constexpr const char *export_as_text =
 	"Export its rows as CSV or JSON, or say --input bytes to send it as one message.";
 
 constexpr std::tuple<size_t, std::string_view, const char *, const char *> foreign_formats[] = {
-	{257, "ustar\0"sv, "a tar archive", "Unpack it."},
-	{257, "ustar  \0"sv, "a tar archive", "Unpack it."},
+	{257, {"ustar\0", 6}, "a tar archive", "Unpack it."},
+	{257, {"ustar  \0", 8}, "a tar archive", "Unpack it."},
 	{0, "\x04\x22\x4d\x18", "packed with lz4", "Unpack it, as with \"lz4 -dc\"."},
 	{0, "\xd0\xcf\x11\xe0", "an old Excel workbook (xls), or an encrypted one", "Save it as xlsx without a password."},
 	{0, "{\\rtf1", "rich text (RTF)", "Save it as plain text."},

@@ -26,6 +26,9 @@ constexpr std::chrono::seconds silence(5);
 
 constexpr std::int64_t previewed_on_terminal = 20;
 
+/* The route, the dedup key and the type. */
+constexpr size_t most_fields = 3;
+
 /* An object is the keyword arguments, an array the positional ones, and anything else the only argument. */
 std::string
 as_call(const SendPlan &plan, const Message &message)
