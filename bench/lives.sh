@@ -6,8 +6,9 @@
 #   ONLY=regex, ROWS=regex only the sides, or the workloads, whose name matches
 #   RATE=20                working_jobs: jobs a second
 #   AGE=5, SECONDS_EACH=5  retention: for how many seconds events are kept, and a round lasts
-#   SECONDS_EACH=3         worker_costs: how long a turn of a stream lasts; backlogs grow with it. All rows take about 6 minutes
+#   SECONDS_EACH=3         worker_costs: how long a turn of a stream lasts
 #   SECONDS_EACH=15        river: the same. Its ROWS are single, backlog and defaults, and take under 5 minutes together
+#   SECONDS_EACH=0.5       interfaces: the library's processor time in a turn. ONLY picks interfaces, and ROWS features
 #   IN_TRANSACTION=1       river: each single job is sent in a transaction of the caller's
 #   PARTS=regex            handlers: only these of cost, latency, idle and memory; flows: of children, steps, size, snapshot and latency;
 #                          steps: of cost and calls; results: of backlog, chord and get
@@ -57,6 +58,7 @@ use_river() {
 }
 
 celery_version() { "$python" -Ic 'import celery; print("Celery", celery.__version__)'; }
+django_version() { "$python" -Ic 'import django; print("Django", django.__version__)'; }
 rails_version() { "$RUBY" -r rails/version -e 'puts "Rails #{Rails.version}"'; }
 redis_version() { redis-cli --version | sed 's/redis-cli/Redis/'; }
 
@@ -67,7 +69,13 @@ export NODE RUBY=${RUBY:-ruby}
 case ${1:-} in
 	worker_costs)
 		use_node bullmq
-		versions+=", $(redis_version), $("$python" --version), $(celery_version), $(rails_version)"
+		versions+=", $(redis_version), $("$python" --version), $(celery_version)"
+		;;
+	interfaces)
+		use_node
+		GO=$("$top/tools/need_go.sh")/go
+		export GO
+		versions+=", $("$python" --version), $(django_version), $(celery_version), $(rails_version), $("$GO" env GOVERSION)"
 		;;
 	flows) use_node bullmq pg-boss @dbos-inc/dbos-sdk ;;
 	working_jobs | single_jobs | backlog)

@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")"
 [ "$(stat -f -c %T "${TMPDIR:-/tmp}")" != tmpfs ] || printf '**%s is in memory, so no commit below is durable.** Name a disk in TMPDIR.\n\n' "${TMPDIR:-/tmp}"
 
-lives="worker_costs working_jobs single_jobs backlog river celery results libraries payloads events retention held_snapshot handlers flows steps"
+lives="worker_costs interfaces working_jobs single_jobs backlog river celery results libraries payloads events retention held_snapshot handlers flows steps"
 all="lives hotlist wake idle idle_partitions databases space history timers workqueue finished dead jobs job_types stored_history failing_type keys limits rights browse
 	retries capture projection listing send export memory state pages worker idle_workers release founding cluster idle_proxy cluster_faults"
 if [ -n "${PGMQ:-}" ]; then all+=" speed peers"; else all+=" push"; fi
@@ -21,6 +21,7 @@ for bench in ${BENCHES:-$all}; do chosen+=" ${aliases[$bench]:-$bench}"; done
 for bench in $chosen; do
 	case $bench in
 		worker_costs) printf '## What workers cost\n\n' ;;
+		interfaces) printf '## Each feature through each interface\n\n' ;;
 		working_jobs) printf '## Jobs that take 100 ms\n\n' ;;
 		single_jobs) printf '## Single jobs from Node\n\n' ;;
 		backlog) printf '## A backlog of jobs\n\n' ;;

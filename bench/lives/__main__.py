@@ -4,10 +4,12 @@ import sys
 
 from . import (events, flows, handlers, held_snapshot, keeper, libraries, payloads, results, river, steps,
                worker_costs, working_jobs)
+from .interfaces import table
 from .servers import Failure
 
 BENCHMARKS = {
     "worker_costs": worker_costs.run,
+    "interfaces": table.run,
     "working_jobs": working_jobs.run,
     "single_jobs": libraries.single_jobs,
     "backlog": libraries.backlog,

@@ -1,7 +1,7 @@
 """python_app.py LIBRARY [STEPS WAITS]: an application with default settings.
 
-../applications.py has the commands. LIBRARY is celery, pg_queen or bare; or for jobs that run exactly once, psycopg,
-sqlalchemy or django. Celery heeds the variables PROCESSES and ACKS_LATE. BY_HAND=1 replaces the worker with a loop.
+../applications.py has the commands. LIBRARY is celery, pg_queen or bare. Celery heeds the variables PROCESSES and
+ACKS_LATE.
 """
 import json
 import mmap
@@ -17,11 +17,7 @@ from typing import Any, NamedTuple
 
 NOTE = "as an application would enqueue it, with all that belongs to it"
 SECONDS = int(os.environ.get("MILLISECONDS", 0)) / 1000
-BY_HAND = os.environ.get("BY_HAND") == "1"
 MOST_JOBS = 10_000_000
-INSERT, COMPLETE = "INSERT INTO effects VALUES (%s)", "SELECT queen.complete(%s::uuid, %s::uuid)"
-TAKE = ("SELECT message_id::text, receipt::text, message"
-        " FROM queen.dequeue_many(%s, 10, NULL, '1 s', %s::uuid[], %s::uuid[])")
 
 # By the job's number, and shared with the worker's processes. A system call would make an empty handler switch threads.
 runs = mmap.mmap(-1, MOST_JOBS)
@@ -40,17 +36,6 @@ def handle(order: int, note: str) -> None:
     if SECONDS:
         time.sleep(SECONDS)
     runs[order] += 1
-
-
-def loop_by_hand(cursor: Any, queue: str, run: Callable[[str, str, Any], object], completes: bool) -> None:
-    """Unless `run` completes a job, the next take does."""
-    done: list[Any] = []
-    while True:
-        cursor.execute(TAKE, [queue, *("{%s}" % ",".join(job[column] for job in done) for column in (0, 1))])
-        jobs = cursor.fetchall()
-        for job in jobs:
-            run(*job)
-        done = [] if completes else jobs
 
 
 def celery() -> Library:
@@ -76,93 +61,12 @@ def take_steps(job: Any) -> None:
     handle(**job.message)
 
 
-def connect() -> Any:
-    return import_module("psycopg").connect(autocommit=True)
-
-
-def on_queen(work: Callable[[], object]) -> Library:
-    enqueue, connection = import_module("pg_queen").enqueue, connect()
-    return Library(lambda order: enqueue(connection, "q", {"order": order, "note": NOTE}), work, connection.transaction)
-
-
-def run_worker(handler: Callable[..., object], **options: object) -> None:
-    queen = import_module("pg_queen")
+def pg_queen() -> Library:
+    queen, connection = import_module("pg_queen"), import_module("psycopg").connect(autocommit=True)
     app = queen.App("")
-    app.work("q", **options)(handler)
-    queen.Worker(app).run()
-
-
-def work_plainly() -> None:
-    if BY_HAND:
-        loop_by_hand(connect().cursor(), "q", lambda job_id, receipt, message: handle(**message), False)
-    run_worker(take_steps if sys.argv[2:] else lambda job: handle(**job.message))
-
-
-def work_with_psycopg() -> None:
-    def insert(message: Any, connection: Any) -> None:
-        connection.execute(INSERT, [message["order"]])
-        handle(**message)
-
-    def once(job_id: str, receipt: str, message: Any) -> None:
-        with own.transaction():
-            insert(message, own)
-            own.execute(COMPLETE, [job_id, receipt])
-
-    if BY_HAND:
-        own = connect()
-        loop_by_hand(own.cursor(), "q", once, True)
-    pool = import_module("psycopg_pool").ConnectionPool(open=True)
-    run_worker(lambda job, connection: insert(job.message, connection), transaction=pool)
-
-
-def work_with_sqlalchemy() -> None:
-    sqlalchemy = import_module("sqlalchemy")
-    sessions = import_module("sqlalchemy.orm").sessionmaker(sqlalchemy.create_engine("postgresql+psycopg2://"))
-
-    def insert(message: Any, session: Any) -> None:
-        session.execute(sqlalchemy.text("INSERT INTO effects VALUES (:order)"), message)
-        handle(**message)
-
-    def once(job_id: str, receipt: str, message: Any) -> None:
-        with sessions.begin() as session:
-            insert(message, session)
-            session.connection().exec_driver_sql(COMPLETE, (job_id, receipt))
-
-    if BY_HAND:  # a Session always has a transaction, so the takes get a connection of their own
-        loop_by_hand(connect().cursor(), "q", once, True)
-    run_worker(lambda job, session: insert(job.message, session), transaction=sessions)
-
-
-def insert_in_django(order: int, note: str) -> None:
-    with sys.modules["django.db"].connection.cursor() as cursor:
-        cursor.execute(INSERT, [order])
-    handle(order, note)
-
-
-def django() -> Library:
-    """The settings are the guide's."""
-    import_module("django.conf").settings.configure(
-        DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"]}},
-        INSTALLED_APPS=["pg_queen.django"], TASKS={"default": {"BACKEND": "pg_queen.django.QueenBackend"}})
-    import_module("django").setup()
-    db, call_command = import_module("django.db"), import_module("django.core.management").call_command
-    task = import_module("django.tasks").task(import_module("pg_queen.django").exactly_once(insert_in_django))
-    globals()["insert_in_django"] = task  # where the worker looks for it
-    call_command("migrate", verbosity=0)
-    db.connection.close()  # the worker must not inherit it
-
-    def once(job_id: str, receipt: str, message: Any) -> None:
-        with db.transaction.atomic(), db.connection.cursor() as cursor:
-            task.call(*message["args"])
-            cursor.execute(COMPLETE, [job_id, receipt])
-
-    def work() -> None:
-        if BY_HAND:
-            loop_by_hand(db.connection.cursor(), "default", once, True)
-        sys.stderr = open("worker.log", "w")  # Django logs each task
-        call_command("queen_worker")
-
-    return Library(lambda order: task.enqueue(order, NOTE), work, db.transaction.atomic)
+    app.work("q")(take_steps if sys.argv[2:] else lambda job: handle(**job.message))
+    return Library(lambda order: queen.enqueue(connection, "q", {"order": order, "note": NOTE}),
+                   lambda: queen.Worker(app).run(), connection.transaction)
 
 
 def bare() -> Library:
@@ -196,18 +100,8 @@ def wait(count: int) -> list[int]:
     return orders
 
 
-LIBRARIES: dict[str, Callable[[], Library]] = {
-    "celery": celery,
-    "pg_queen": lambda: on_queen(work_plainly),
-    "psycopg": lambda: on_queen(work_with_psycopg),
-    "sqlalchemy": lambda: on_queen(work_with_sqlalchemy),
-    "django": django,
-    "bare": bare,
-}
-
-
 def main() -> None:
-    library = LIBRARIES[sys.argv[1]]()
+    library = {"celery": celery, "pg_queen": pg_queen, "bare": bare}[sys.argv[1]]()
     answers = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # for what the worker prints
     for line in sys.stdin:

@@ -1,0 +1,4 @@
+"""Go."""
+from .features import Interface
+
+INTERFACES: list[Interface] = []

@@ -1,0 +1,4 @@
+"""Node."""
+from .features import Interface
+
+INTERFACES: list[Interface] = []

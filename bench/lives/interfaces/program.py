@@ -1,0 +1,4 @@
+"""Program."""
+from .features import Interface
+
+INTERFACES: list[Interface] = []

@@ -1,0 +1,4 @@
+"""Rails."""
+from .features import Interface
+
+INTERFACES: list[Interface] = []
