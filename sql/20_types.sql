@@ -21,7 +21,7 @@ CREATE TYPE queen.message AS (
 	lease_until     timestamptz
 );
 COMMENT ON TYPE queen.message IS
-'A message of a log queue. JSON is in "message", and bytes in "payload". "attempt" counts the group''s deliveries from 1. "lease" is null with auto_ack and in queen.peek.';
+'A message of a log queue. "lease" is null with auto_ack and in queen.peek.';
 
 CREATE TYPE queen.delivery AS (
 	queue           text,
@@ -37,4 +37,4 @@ CREATE TYPE queen.delivery AS (
 	visible_until   timestamptz
 );
 COMMENT ON TYPE queen.delivery IS
-'A delivered job. After visible_until, another worker may take it. JSON is in "message", and bytes in "payload". "attempt" counts from 1.';
+'A delivered job. After visible_until, another worker may take it.';

@@ -5,23 +5,21 @@ CREATE FUNCTION queen.schedule(queue text, timer_key text, message jsonb, delive
 	headers jsonb DEFAULT NULL, mode text DEFAULT 'replace', key text DEFAULT NULL, OUT verdict text, OUT message_id uuid)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule';
 COMMENT ON FUNCTION queen.schedule(text, text, jsonb, timestamptz, interval, text, text, interval, jsonb, text, text) IS
-'Creates a timer, and returns the id that its message will have. The verdict is "scheduled" for a new timer_key, and "rescheduled" or "kept" for an existing one, or too_late if that one is firing.
+'Creates a timer for either deliver_at or "delay", and returns the id that its message will have. The verdict is "scheduled", "rescheduled", "kept" or too_late. As "mode", "replace" gives an existing timer new content and a new id, and "keep" leaves it alone.
 
-Pass either deliver_at or "delay" (22023). As "mode", "replace" gives an existing timer a new message, time, partition and id; "keep" leaves it alone and returns its id; others raise 22023.
-
-"partition" is for a log queue. "priority", "ttl" (counted from the firing) and "key" are for a work queue, as in queen.enqueue. Mixing the two raises 22023, and the wrong kind of queue 42809.';
+"partition" is for a log queue; "priority", "ttl" and "key" are for a work queue.';
 
 CREATE FUNCTION queen.schedule_bytes(queue text, timer_key text, payload bytea, deliver_at timestamptz DEFAULT NULL,
 	delay interval DEFAULT NULL, partition text DEFAULT 'Default', priority text DEFAULT NULL, ttl interval DEFAULT NULL,
 	headers jsonb DEFAULT NULL, mode text DEFAULT 'replace', key text DEFAULT NULL, OUT verdict text, OUT message_id uuid)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule_bytes';
 COMMENT ON FUNCTION queen.schedule_bytes(text, text, bytea, timestamptz, interval, text, text, interval, jsonb, text, text) IS
-'Like queen.schedule, but the message can be any bytes.';
+'Like queen.schedule, for any bytes.';
 
 CREATE FUNCTION queen.cancel(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel';
 COMMENT ON FUNCTION queen.cancel(text, text) IS
-'Cancels a timer, as part of your transaction. Returns "cancelled", too_late if the timer is firing, or "absent". An absent timer may have fired already. If no timer has the key, but it is an existing job''s id or names a cron rule, the call raises 42809.';
+'Cancels a timer. Returns "cancelled", too_late, or "absent", as when it has fired already. If the key is only a job''s id or names a cron rule, the call raises 42809.';
 
 CREATE FUNCTION queen.cancel_prefix(queue text, prefix text)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_prefix';
@@ -34,7 +32,7 @@ CREATE FUNCTION queen.peek_timer(queue text, timer_key text,
 	OUT message jsonb, OUT payload bytea, OUT headers jsonb)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_peek_timer';
 COMMENT ON FUNCTION queen.peek_timer(text, text) IS
-'Returns a pending timer with its message. "attempts", last_error and retry_at describe its failures to fire.';
+'Returns a pending timer with its message, and any failures to fire.';
 
 CREATE FUNCTION queen.list_timers(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT NULL,
 	OUT timer_key text, OUT partition text, OUT deliver_at timestamptz, OUT retry_at timestamptz, OUT message_id uuid,
@@ -58,20 +56,18 @@ CREATE FUNCTION queen.declare_cron(queue text, timer_key text, cron text, messag
 	options jsonb DEFAULT NULL, payload bytea DEFAULT NULL, OUT verdict text, OUT next_at timestamptz)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule_cron';
 COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text, jsonb, text, jsonb, bytea) IS
-'Creates or replaces a cron rule, and returns when it is next due. The verdict is "scheduled" for a new rule and "rescheduled" for an existing one, or too_late if that one is firing, in which case try again. If "cron" and "timezone" are unchanged, the rule keeps its next time, and remembers its previous job.
+'Creates or replaces a cron rule. The verdict is "scheduled", "rescheduled", or too_late, in which case try again. If "cron" and "timezone" are unchanged, the rule keeps its next time. "misfire" is "once" or "skip".
 
-"key" and the options are for work queues (42809), and create a missing one at once. "payload" sends bytes instead of "message". "misfire" says what follows an outage: "once" or "skip". An invalid value there or in "timezone", or a schedule that is invalid or never matches, raises 22023.
-
-The options replace those of an existing rule:
+"key" and the options are for work queues, and create a missing one. The options replace those of an existing rule:
 
 - "type", "priority", "ttl" and max_attempts, as in queen.enqueue_many.
-- skip_while, which skips a run while the previous job is "waiting" (ready, retrying, postponed, or waiting in a flow) or "unfinished" (also running). A dead, cancelled, expired or purged job blocks nothing. Skipped runs are not made up.
-- dedup_key, which skips a run that would be a duplicate, even of a job that somebody else has enqueued.';
+- skip_while skips a run while the previous job is "waiting" (ready, retrying, postponed, or waiting in a flow) or "unfinished" (also running).
+- dedup_key skips a run that would be a duplicate.';
 
 CREATE FUNCTION queen.unschedule_cron(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_unschedule_cron';
 COMMENT ON FUNCTION queen.unschedule_cron(text, text) IS
-'Deletes a cron rule. Returns "cancelled", "absent" if there is no such rule, or too_late if it is firing, in which case try again.';
+'Deletes a cron rule. Returns "cancelled", "absent", or too_late, in which case try again.';
 
 CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT NULL,
 	OUT timer_key text, OUT cron text, OUT timezone text, OUT misfire text, OUT partition text, OUT next_at timestamptz, OUT last_at timestamptz,
@@ -80,12 +76,12 @@ CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, m
 	OUT last_skipped_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
 COMMENT ON FUNCTION queen.list_cron_rules(text, text, integer) IS
-'Lists cron rules as queen.list_timers lists timers. last_at (when it was due) and last_message_id describe the last message sent; message_id, retry_at, "attempts" and last_error describe the next. "skipped" counts the runs that skip_while or dedup_key prevented. "options" shows "ttl" in seconds.';
+'Lists cron rules as queen.list_timers lists timers. last_at and last_message_id describe the last message sent, and message_id and the failures the next. "skipped" counts the runs that skip_while or dedup_key prevented.';
 
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';
 COMMENT ON FUNCTION queen.fire_timers(integer) IS
-'Fires up to max_rows due timers of all tenants, and returns their number. Call it regularly if queen''s background workers do not run, as without preloading. Use a transaction of its own: the timers count as firing until it ends, and an earlier push in it raises 25000.';
+'Fires due timers of all tenants, and returns their number. Without preloading, call it regularly, in a transaction of its own (25000).';
 
 CREATE FUNCTION queen_internal.stat_timers(OUT tenant uuid, OUT queue text, OUT fired bigint, OUT failed bigint, OUT dead bigint, OUT dropped bigint,
 	OUT late_p50 double precision, OUT late_p99 double precision, OUT late_max double precision, OUT since timestamptz, OUT evicted bigint)
@@ -106,7 +102,7 @@ CREATE VIEW queen.pg_stat_queen_timers AS
 		FROM queen.log_timers l GROUP BY l.tenant, l.queue) t
 	FULL JOIN queen_internal.stat_timers() s ON s.tenant OPERATOR(pg_catalog.=) t.tenant AND s.queue OPERATOR(pg_catalog.=) t.queue;
 COMMENT ON VIEW queen.pg_stat_queen_timers IS
-'One row for each queue, of all tenants, that has had timers since the server started. The numbers of waiting timers are exact. The other counters need preloading, and are null except for the 2,048 queues (8,192 on a large server) whose timers fired last.';
+'One row for each queue that has had timers since the server started. Counters of firings need preloading, and cover the 2,048 queues (8,192 on a large server) whose timers fired last.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.pending IS 'Timers that wait, those that are due included.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.due IS 'Pending timers that are due.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.backing_off IS 'Pending timers that failed and will be tried again (see last_error of queen.list_timers).';
@@ -124,4 +120,4 @@ COMMENT ON COLUMN queen.pg_stat_queen_timers.evicted IS 'How often the counters 
 
 CREATE FUNCTION queen.reset_timer_stats()
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_timer_stats';
-COMMENT ON FUNCTION queen.reset_timer_stats() IS 'Resets the counters of pg_stat_queen_timers of this database.';
+COMMENT ON FUNCTION queen.reset_timer_stats() IS 'Resets this database''s counters in pg_stat_queen_timers.';

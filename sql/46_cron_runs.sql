@@ -23,19 +23,18 @@ CREATE FUNCTION queen.list_cron_runs(queue text, timer_key text, max_rows intege
 	OUT duration interval, OUT attempts integer, OUT skipped bigint, OUT error text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 50 AS 'MODULE_PATHNAME', 'queen_list_cron_runs';
 COMMENT ON FUNCTION queen.list_cron_runs(text, text, integer, jsonb) IS
-'Returns a cron rule''s last 50 runs, newest first. The outcomes are:
+'Returns a cron rule''s last 50 runs, newest first. The times are those of the job''s last attempt. The outcome is the job''s state, or one of these:
 
-- waiting, running or retrying: the job has not ended. "error" is its last one.
-- completed, dead, expired, discarded (by its framework, after an error), cancelled or replaced: how it has ended. started_at and "duration" are those of its last attempt, and "error" is that of its dead letter.
-- sent: the message went to a log, or its job was purged.
-- skipped: skip_while or dedup_key prevented so many runs in a row, from due_at to finished_at.
-- missed: so many runs from due_at on sent nothing, because timers fired late. "skipped" counts up to 1,000 of them. Unless misfire or queen.overdue_limit dropped it, the run above stands for them.
-- paused: the rule was paused then.';
+- "waiting": the job is due to run.
+- "discarded": its framework gave it up.
+- "sent": the message went to a log, or its job was purged.
+- "skipped" or "missed": the column "skipped" counts the runs in a row that an option prevented, or an outage (up to 1,000).
+- "paused": the rule was paused then.';
 
 CREATE FUNCTION queen.pause_cron(queue text, timer_key text, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_pause_cron';
 COMMENT ON FUNCTION queen.pause_cron(text, text, jsonb) IS
-'Stops a cron rule until queen.resume_cron, even if it is declared again. Its next_at is null meanwhile. Returns "paused", "kept" if it was paused already, or "absent".';
+'Stops a cron rule, even if it is declared again. Returns "paused", "kept" if it was paused already, or "absent".';
 
 CREATE FUNCTION queen.resume_cron(queue text, timer_key text, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_resume_cron';

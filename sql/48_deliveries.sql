@@ -3,14 +3,12 @@
 CREATE FUNCTION queen.complete(message_id uuid, receipt uuid, result jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_complete';
 COMMENT ON FUNCTION queen.complete(uuid, uuid, jsonb) IS
-'Completes a job when the transaction commits, and returns true. The receipt counts until the job is delivered again or ends; after that, the call raises QN001.
-
-queen.get_job returns the result for as long as keep_finished says. If that is off, the result is discarded, with one WARNING per session and queue. Jobs that need this one always get its result, which is then limited to 16 MB (54000).';
+'Completes a job when the transaction commits, and returns true, or raises QN001. The result is discarded with a WARNING, unless the queue has keep_finished, or other jobs need this one. They can get up to 16 MB (54000).';
 
 CREATE FUNCTION queen.complete_batch(message_ids uuid[], receipts uuid[], results jsonb[] DEFAULT NULL)
 RETURNS SETOF boolean LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_complete_batch';
 COMMENT ON FUNCTION queen.complete_batch(uuid[], uuid[], jsonb[]) IS
-'Calls queen.complete for each job, and returns the outcomes in order: false stands for QN001. The arrays must have the same length (22023).';
+'Calls queen.complete for each job, and returns the outcomes in order: false stands for QN001.';
 
 CREATE FUNCTION queen.dequeue_many(queue text, max_messages integer DEFAULT 100, visibility interval DEFAULT NULL,
 	wait interval DEFAULT '0', message_ids uuid[] DEFAULT NULL, receipts uuid[] DEFAULT NULL, results jsonb[] DEFAULT NULL,
@@ -18,24 +16,22 @@ CREATE FUNCTION queen.dequeue_many(queue text, max_messages integer DEFAULT 100,
 	OUT attempt integer, OUT enqueued_at timestamptz, OUT expires_at timestamptz, OUT visible_until timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue_many';
 COMMENT ON FUNCTION queen.dequeue_many(text, integer, interval, interval, uuid[], uuid[], jsonb[]) IS
-'Like queen.dequeue, but faster, and returns "message" as json. To save a commit, it first completes the jobs in message_ids, of any queue, as queen.complete_batch does. If there are any, it ignores "wait".
-
-For each invalid receipt, the result begins with a row that has only message_id; that job may run twice. Such rows do not count towards max_messages.';
+'Like queen.dequeue, but faster, and returns "message" as json. To save a commit, it first completes any jobs in message_ids, in which case it does not sleep. For each invalid receipt, the result begins with a row that has only message_id.';
 
 CREATE FUNCTION queen.retry(message_id uuid, receipt uuid, delay interval DEFAULT NULL, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry';
 COMMENT ON FUNCTION queen.retry(uuid, uuid, interval, text) IS
-'Reports a failed attempt. The job runs again after "delay" (0 to 1 year; by default, the queue''s retry_delay), or becomes a dead letter if it has no attempts left. An invalid receipt raises QN001.';
+'Reports a failed attempt. The job runs again after "delay" (up to a year; by default retry_delay), or becomes a dead letter if it has no attempts left.';
 
 CREATE FUNCTION queen.postpone(message_id uuid, receipt uuid, delay interval)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_postpone';
 COMMENT ON FUNCTION queen.postpone(uuid, uuid, interval) IS
-'Schedules a running job for after "delay" (0 to 1 year), without counting the attempt. An invalid receipt raises QN001. A job can be postponed forever, unless you set a time to live.';
+'Schedules a running job for after "delay" (up to a year), without counting the attempt.';
 
 CREATE FUNCTION queen.fail(message_id uuid, receipt uuid, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fail';
 COMMENT ON FUNCTION queen.fail(uuid, uuid, text) IS
-'Makes a running job a dead letter at once, unless it was cancelled or replaced meanwhile. An invalid receipt raises QN001.';
+'Makes a running job a dead letter at once, unless it was cancelled or replaced.';
 
 -- The history of queues that have keep_finished: src/workqueue/end/README.md. Rows are inserted and deleted, never updated. They belong
 -- to the queue and not to its log, so a purge keeps them.

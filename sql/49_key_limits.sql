@@ -21,14 +21,12 @@ ALTER TABLE queen.key_limits ENABLE ALWAYS TRIGGER loaded;
 CREATE FUNCTION queen.configure_key(queue text, key text, options jsonb)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_configure_key';
 COMMENT ON FUNCTION queen.configure_key(text, text, jsonb) IS
-'Overrides max_in_flight_per_key, rate_limit_per_key or rate_interval_per_key for one key, and returns all three as they now apply to it. Its other overrides stay. A limit may be "off", but the queue''s max_in_flight and rate_limit still apply. A max_in_flight_per_key of 0 holds the key''s waiting jobs, which can still expire; its running jobs continue.
+'Overrides max_in_flight_per_key, rate_limit_per_key or rate_interval_per_key for one key, and returns all three. A limit may be "off". A max_in_flight_per_key of 0 holds the key''s waiting jobs, which can still expire.
 
-A null value restores the queue''s option, and the JSON value ''null'' restores all three. Overrides survive a purge; queen.drop_queue removes them, as does queen.erase with the key as its only criterion.
-
-A change waits for a transaction that changes the queue or any of its keys. Errors: 42704 for an unknown queue, 42809 for a log queue, 22023 for an invalid option, 55000 if queen is not preloaded.';
+A null value restores the queue''s option, and the JSON value ''null'' restores all three. Overrides survive a purge, but not queen.erase with the key as its only criterion.';
 
 CREATE FUNCTION queen.list_key_limits(queue text, key text DEFAULT NULL, after text DEFAULT NULL, max_rows integer DEFAULT NULL,
 	OUT key text, OUT options jsonb, OUT changed_at timestamptz, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_key_limits';
 COMMENT ON FUNCTION queen.list_key_limits(text, text, text, integer) IS
-'Returns the overrides of queen.configure_key, in the byte order of their keys. For the next page, pass the last resume_after as "after".';
+'Returns the overrides of queen.configure_key, in the byte order of their keys.';

@@ -3,14 +3,14 @@
 CREATE FUNCTION queen.cancel_job(queue text, message_id uuid, force boolean DEFAULT false)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_job';
 COMMENT ON FUNCTION queen.cancel_job(text, uuid, boolean) IS
-'Cancels a job in any state, frees its dedup_key, and deletes its dead letter. It returns:
+'Cancels a job in any state, frees its dedup_key, and deletes its dead letter. It never waits for a worker, and returns:
 
 - "cancelled": the job is gone once you commit.
-- "cancelling": a worker or another open transaction holds it, and it will not be delivered again; or it has asked to clean up, and runs once more for that.
+- "cancelling": a worker holds it, and can still complete it; otherwise it ends when the worker reports or its lease expires. Or it runs once more, to clean up.
 - "finished": it has already ended.
 - "absent": queen.get_job does not find it.
 
-"force" skips that cleanup. It also revokes the lease at once, unless an open transaction holds the job or its dedup_key. The call never waits for a worker, but waits up to queen.flush_timeout (QN002) for a transaction that is adding, firing, dead-lettering or cancelling the job. An unknown queue raises 42704, and a log queue 42809.';
+"force" skips the cleanup. It also revokes the lease, and so frees its concurrency slot, unless an open transaction holds the job.';
 
 CREATE FUNCTION queen.cancel_jobs(queue text, state text DEFAULT queen.optional(NULL::text), key text DEFAULT queen.optional(NULL::text),
 	containing jsonb DEFAULT queen.optional(NULL::jsonb),
@@ -19,14 +19,12 @@ CREATE FUNCTION queen.cancel_jobs(queue text, state text DEFAULT queen.optional(
 	force boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_jobs';
 COMMENT ON FUNCTION queen.cancel_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text, boolean) IS
-'Calls queen.cancel_job for the jobs that match the filters, and returns their number. Without "state", it covers all unfinished and dead jobs, including timers and the next run of each cron rule. The number includes jobs that workers take during the call and may still complete, so pause a busy queue first. To empty a large queue, queen.purge_queue is much faster. At least one filter is required.';
+'Cancels the jobs that match the filters (at least one), and returns their number. Without "state", it covers all unfinished and dead jobs, including timers and the next run of each cron rule. Workers may still complete jobs that they take during the call, so pause a busy queue first.';
 
 CREATE FUNCTION queen.run_job(queue text, message_id uuid, delay interval DEFAULT queen.optional(NULL::interval), message jsonb DEFAULT NULL,
 	payload bytea DEFAULT NULL, headers jsonb DEFAULT NULL, priority text DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_run_job';
 COMMENT ON FUNCTION queen.run_job(text, uuid, interval, jsonb, bytea, jsonb, text) IS
-'Makes a scheduled, retrying or dead job ready, with the same id and key, and returns "ready". It can also postpone or correct such a job, or one that is ready already. Nothing changes if it returns "running" (a worker or another transaction holds the job), or "finished" or "absent" as queen.cancel_job does.
+'Makes a scheduled, retrying or dead job ready, and returns "ready". Only a dead job gets fresh attempts and a new time to live; it runs even if its dedup_key is taken. Nothing changes if the answer is "running", "finished" or "absent".
 
-"delay" makes the job ready later, and returns "scheduled". It is at most a year, and must end within the job''s time to live (22023). "message" or "payload", "headers" and "priority" replace the job''s own. Headers that begin with queen_ stay, but you can set queen_type; a type that was the content''s class or task follows the new content. The queue must be a work queue (42809) that exists (42704).
-
-Waits up to queen.flush_timeout (QN002) for a transaction that is changing the job''s timer, rule or dead letter, for a drop or purge, and, with a dead job, for queen.erase.';
+"delay" (up to a year, and within the time to live) makes the job ready later, and returns "scheduled". The other arguments replace the job''s own, also if it is ready. Headers that begin with queen_ stay, but you can set queen_type.';

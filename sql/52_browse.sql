@@ -8,11 +8,9 @@ CREATE FUNCTION queen.list_messages(queue text, max_rows integer DEFAULT NULL, p
 	OUT enqueued_at timestamptz, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_messages';
 COMMENT ON FUNCTION queen.list_messages(text, integer, text, timestamptz, timestamptz, uuid[], jsonb, jsonb, jsonpath, jsonb, text, text, integer) IS
-'Returns a log''s retained messages that meet all given criteria, including completed and not yet deliverable ones.
+'Returns a log''s retained messages that meet all given criteria, whether consumed or not. "since" (inclusive) and "until" apply to the time of the push. message_ids also selects the copies of retried events. order_by is "newest", "oldest", or "partition", which is fastest if there are many.
 
-"since" (inclusive) and "until" apply to the time of the push. message_ids also selects the copies of retried events. order_by is "newest", "oldest", or "partition" (one after another, each oldest first), which is fastest for many partitions. Content filters and paging are as in queen.list_jobs, but max_examined also counts partitions, and ordering by time may first scan them all.
-
-Paging can miss concurrent pushes; to see every new message, use queen.follow. A damaged message is skipped with a WARNING (XX001).';
+Paging can miss concurrent pushes; queen.follow does not. A damaged message is skipped with a WARNING (XX001).';
 
 CREATE FUNCTION queen.follow(queue text, partition text DEFAULT NULL,
 	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -21,11 +19,11 @@ CREATE FUNCTION queen.follow(queue text, partition text DEFAULT NULL,
 	OUT enqueued_at timestamptz, OUT missed boolean, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_follow';
 COMMENT ON FUNCTION queen.follow(text, text, jsonb, jsonb, jsonpath, jsonb, text, integer, integer) IS
-'Returns the messages added since the previous call, each once and in its partition''s order. The first call returns none. It does not wait, so repeat it. The criteria are those of queen.list_messages. If a call stops at max_rows or max_examined, the next one continues.
+'Returns the messages added since the previous call, each once and in its partition''s order, without waiting. The first call returns none.
 
-Without "after", the session remembers a position for each set of criteria, even across rollbacks. A program, or any client behind a pooler, passes "now" as "after" in its first call. Each call then ends with a row that has only "missed" and resume_after, which is the next call''s "after", on any connection. The call flushes the WAL, so positions survive a crash. A standby rejects a position that it has not reached (55000).
+Without "after", the session remembers a position for each set of criteria. A program passes "now" as "after" in its first call. Each call then ends with a row that has only "missed" and resume_after, which is the next call''s "after", on any connection, even after a crash. A standby rejects a position that it has not reached (55000).
 
-A WARNING and "missed" report that messages may have been missed: through retention, a purge, commits lost in a failover, a restore, damage, or rows erased or moved during a long absence.';
+A WARNING and "missed" report that messages may have been lost meanwhile, as through retention or a failover.';
 
 CREATE FUNCTION queen.list_partitions(queue text, max_rows integer DEFAULT NULL, prefix text DEFAULT NULL,
 	consumer_group text DEFAULT NULL, after text DEFAULT NULL,
@@ -33,6 +31,4 @@ CREATE FUNCTION queen.list_partitions(queue text, max_rows integer DEFAULT NULL,
 	OUT committed bigint, OUT lag bigint, OUT oldest_at timestamptz, OUT state text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_partitions';
 COMMENT ON FUNCTION queen.list_partitions(text, integer, text, text, text) IS
-'Returns partitions in the byte order of their names. The cost of a page is independent of their total number. "prefix" selects names, and consumer_group fills in the columns of queen.lag.
-
-"messages" counts the retained offsets, first_offset to end_offset, including gaps. newest_at is the time of the last push. In an empty partition it is null, and end_offset is first_offset - 1.';
+'Returns partitions in the byte order of their names. consumer_group fills in the columns of queen.lag. "messages" counts the retained offsets, including gaps.';

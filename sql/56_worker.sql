@@ -14,15 +14,7 @@ CREATE FUNCTION queen.worker_take(worker uuid, queues text[], consumer_groups te
 	reports json DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS json LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_worker_take';
 COMMENT ON FUNCTION queen.worker_take(uuid, text[], text[], integer, json, jsonb) IS
-'Applies reports, and then takes deliveries.
-
-Arguments:
-  worker: the worker''s id. Test helpers pass null: leases then last as in queen.dequeue and queen.pop, and the call waits for flows to catch up
-  queues: up to 1,000,000 queues, which need not exist yet. They take turns as in queen.dequeue_any
-  consumer_groups: a group for each log, and null for each work queue
-  slots: the maximum number of deliveries, 0 to 10000
-  reports: outcomes and heartbeats
-  options: further arguments, such as batch_size, or "test" for a test helper';
+'Applies "reports", and then takes up to "slots" (0 to 10000) deliveries from up to 1,000,000 queues, which need not exist, and take turns. consumer_groups has a group for each log, and null for each work queue. The options include batch_size and "test". Test helpers pass a null "worker": leases then last as in queen.dequeue and queen.pop, and the call waits for flows to catch up.';
 
 CREATE PROCEDURE queen.worker_wait(worker uuid, queues text[], consumer_groups text[] DEFAULT NULL, slots integer DEFAULT 0,
 	reports json DEFAULT NULL, timeout interval DEFAULT '30s', options jsonb DEFAULT NULL, INOUT result json DEFAULT NULL)
@@ -45,7 +37,7 @@ COMMENT ON FUNCTION queen_internal.stat_app_workers() IS
 
 CREATE VIEW queen.pg_stat_queen_app_workers AS SELECT * FROM queen_internal.stat_app_workers();
 COMMENT ON VIEW queen.pg_stat_queen_app_workers IS
-'One row for each worker process of the libraries and of "queen work". Empty unless queen is preloaded. An admin sees the workers of its own tenant and queues.';
+'One row for each worker process of the libraries and the CLI. It needs preloading.';
 COMMENT ON COLUMN queen.pg_stat_queen_app_workers.tenant IS 'The tenant that it works for.';
 COMMENT ON COLUMN queen.pg_stat_queen_app_workers.worker IS 'The random id that it chose at startup.';
 COMMENT ON COLUMN queen.pg_stat_queen_app_workers.name IS 'Its own name, such as that of a Celery node.';

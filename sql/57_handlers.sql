@@ -26,25 +26,25 @@ ALTER TABLE queen.handlers ENABLE ALWAYS TRIGGER loaded, ENABLE ALWAYS TRIGGER l
 CREATE FUNCTION queen.declare_handler(queue text, handler regprocedure, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_declare_handler';
 COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
-'Makes the server call a function for a queue''s messages, and returns whether the handler changed. It replaces the previous handler of the queue or group, with all its options, and creates a missing queue or group. Without consumer_group, a new queue is a work queue, and an existing log uses the group "default", which is created only if it has no other (42704). An unsuitable function raises 42P13. The options are:
+'Makes the server call a function for a queue''s messages, and returns whether the handler changed. It replaces the previous one with all its options, and creates a missing queue or group. Without consumer_group, a new queue is a work queue, and a log uses the group "default", as queen.pop does. The options are:
 
-- "workers": the most concurrent calls, by default 1. Partitions stay in order, but jobs may overtake each other.
+- "workers": the most concurrent calls, by default 1. With more, jobs may overtake each other.
 - max_messages: the largest array, by default 100 and at most 10,000.
-- "timeout": the time limit of a call, at most queen.max_handler_timeout. It defaults to the queue''s time_limit, then the role''s statement_timeout or transaction_timeout, then 5 minutes.
+- "timeout": the limit of a call. It defaults to the queue''s time_limit, then the role''s statement_timeout or transaction_timeout, then 5 minutes.
 - "role": runs as another role, to which you must be able to SET ROLE.
-- "start": where a new group begins, as in queen.subscribe; by default "earliest".';
+- "start": as in queen.subscribe.';
 
 CREATE FUNCTION queen.drop_handler(queue text, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_drop_handler';
 COMMENT ON FUNCTION queen.drop_handler(text, text, jsonb) IS
-'Removes a handler, and returns whether there was one. A running call finishes, and the function, messages and consumer group remain. Only the handler''s role or an admin of the queue may call it (42501).';
+'Removes a handler of your role, or for an admin any, and returns whether there was one. A running call finishes, and the consumer group remains.';
 
 CREATE PROCEDURE queen.run_handlers(queue text DEFAULT queen.optional(NULL::text), consumer_group text DEFAULT queen.optional(NULL::text),
 	options jsonb DEFAULT NULL,
 	INOUT handled bigint DEFAULT NULL, INOUT failed bigint DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_run_handlers';
 COMMENT ON PROCEDURE queen.run_handlers(text, text, jsonb, bigint, bigint) IS
-'Runs the login role''s handlers, or those of one queue or group, in this session, until no message is ready or the option max_time has passed. Returns the numbers of handled messages and failed attempts. It also waits for the handlers'' background processes, unless they need its locks, but does not count their messages. Outside a transaction block, it commits after each call. With the option "test", it ignores rate limits, and also handles what the transaction has pushed. A queue without a runnable handler raises 42704.';
+'Runs the login role''s handlers in this session, until no message is ready or the option max_time has passed. It also waits for their background processes, but counts only its own work. Outside a transaction block, it commits after each call. With the option "test", for an admin, it ignores rate limits, and also handles what the transaction has pushed. A queue without a runnable handler raises 42704.';
 
 CREATE FUNCTION queen_internal.stat_handlers(options jsonb DEFAULT NULL, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT handler text,
 	OUT role_name text, OUT state text, OUT wait_reason text, OUT pids integer[], OUT running_since timestamptz, OUT workers integer,
@@ -55,7 +55,7 @@ COMMENT ON FUNCTION queen_internal.stat_handlers(jsonb) IS
 
 CREATE VIEW queen.pg_stat_queen_handlers AS SELECT * FROM queen_internal.stat_handlers();
 COMMENT ON VIEW queen.pg_stat_queen_handlers IS
-'One row for each handler. Its messages are counted with those of its queue or group. A role sees its own handlers, and those of the queues that queen.pg_stat_queen_queues shows it.';
+'One row for each SQL handler. A role sees its own, and those of the queues whose statistics it may read.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.tenant IS 'The tenant of its queue.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.queue IS 'The queue that it consumes.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.consumer_group IS 'Its group; null for a work queue.';

@@ -61,94 +61,87 @@ SELECT pg_catalog.pg_extension_config_dump('queen.job_news', '');
 CREATE FUNCTION queen.enqueue_flow(jobs jsonb, options jsonb DEFAULT NULL, OUT name text, OUT message_id uuid, OUT queue text, OUT duplicate boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_enqueue_flow';
 COMMENT ON FUNCTION queen.enqueue_flow(jsonb, jsonb) IS
-'Enqueues jobs that depend on each other, and returns a row for each, in order. "jobs" is an array of objects with the fields of queen.enqueue_many, and these:
+'Enqueues up to 1,000,000 jobs with 2,000,000 needs, and returns a row for each, in order. "jobs" has the fields of queen.enqueue_many, and also "queue", "name", on_failure and "needs", the names of the jobs to wait for. Their results are in the step "needs". A needed job cannot have a dedup_key.
 
-- "queue", where you must be a producer.
-- "name", by which other jobs of this call refer to it.
-- "needs", the names of the jobs to wait for. Their results are in the step "needs".
-- on_failure, which is "wait" (the default) or "run".
-
-A cycle, an unknown or repeated name, or a dedup_key on a needed job raises 22023. The limits are 1,000,000 jobs and 2,000,000 needs (54000).
-
-If a job is dropped as a duplicate, the option "duplicates" decides about the jobs connected to it: "flow" (the default) drops them, with a null message_id, and "job" enqueues them.';
+If a job is dropped as a duplicate, so are those connected to it, with a null message_id, unless the option "duplicates" is "job".';
 
 CREATE FUNCTION queen.enqueue_children(message_id uuid, receipt uuid, step text, jobs jsonb, options jsonb DEFAULT NULL,
 	OUT name text, OUT message_id uuid, OUT queue text, OUT duplicate boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_enqueue_children';
 COMMENT ON FUNCTION queen.enqueue_children(uuid, uuid, text, jsonb, jsonb) IS
-'Like queen.enqueue_flow, but adds children to a running job, by default in its queue. "step" is written once they have all ended; wait for it with queen.await_step. The option on_failure is "wait" (the default) or "run". With "cancellable", a cancelled job adds nothing, and the step''s outcome is "cancelled". If the step exists, nothing is added, and its children are returned as duplicates. An invalid receipt raises QN001.';
+'Like queen.enqueue_flow, but adds children to a running job, by default in its queue. "step" is written once they have all ended. If it exists, its children are returned as duplicates. The options are on_failure and "cancellable", with which a cancelled job adds nothing. An invalid receipt raises QN001.';
 
 CREATE FUNCTION queen.begin_step(message_id uuid, receipt uuid, step text, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_begin_step';
 COMMENT ON FUNCTION queen.begin_step(uuid, uuid, text, jsonb) IS
-'Comes before the work of a step that needs one of these options. Returns "begun", last_attempt, "cancelled", "saved" (the step exists), or "lost" or "waiting", after which your code must return.
+'Comes before a step that needs one of these options. Returns "begun", last_attempt, "cancelled", "saved" (the step exists), or "lost" or "waiting", after which your code must return.
 
-- "cancellable": asks for cleanup. The answer is "cancelled" if the job was, and then also in each replay.
-- max_attempts: replaces the job''s limit until it saves a step or waits. A SQL handler first gets "waiting", so that the limit commits before the work, and is called again at once.
-- time_limit: in a SQL handler, fails the attempt unless the function comes to another step or returns in this time. That cannot be caught.
-- "failure": outside a SQL handler, the number of the step''s next failure, as which a cancellation is saved. The default is 1.';
+- "cancellable": asks for cleanup.
+- max_attempts: replaces the job''s limit until it saves a step or waits. A SQL handler first gets "waiting", so that the limit commits.
+- time_limit: in a SQL handler, fails the attempt unless the function comes to another step or returns in this time.
+- "failure": elsewhere, the number of the step''s next failure (by default 1), as which a cancellation is saved.';
 
 CREATE FUNCTION queen.had_passed(message_id uuid, receipt uuid, name text, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_had_passed';
 COMMENT ON FUNCTION queen.had_passed(uuid, uuid, text, jsonb) IS
-'Returns whether a running job had passed this line under code without this call: whether earlier runs came to a later step or wait. The first answer is saved under "name", which a step may also have. Outside a SQL handler, that answer is the option "replaying": pass true until your code has come to the "last" of queen.load_steps. An invalid receipt raises QN001.';
+'Returns whether earlier runs of a job, under code without this call, came to a later step or wait. The first answer is saved under "name". Outside a SQL handler, you supply it as the option "replaying": true until your code has come to the "last" of queen.load_steps. An invalid receipt raises QN001.';
 
 CREATE FUNCTION queen.save_step(message_id uuid, receipt uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_save_step';
 COMMENT ON FUNCTION queen.save_step(uuid, uuid, text, jsonb, jsonb) IS
-'Saves a step of a running job in your transaction. Returns false if the step is already saved, the receipt is invalid, or the job was cancelled: skip the step''s work then, or roll it back. The options are:
+'Saves a step of a running job in your transaction. Returns false if it is already saved, the receipt is invalid, or the job was cancelled: skip or roll back its work then. The options are:
 
-- reset_attempts: by default, attempts and backoff count anew after a new step, with this attempt as the first. With false, they go on.
-- "failure": a number from 1. Saves "result" as that failure of the step, which can still be saved itself. By default, a failure resets the attempts only if the step had its own.
+- reset_attempts: with false, attempts and backoff go on, instead of counting anew.
+- "failure": saves "result" as the step''s failure with this number, from 1.
 - "next": with "failure", the "step" and "round" that the code goes on to.
-- "aside": the step ran inside or beside another, so a replay need not come to it. By default, it does not reset the attempts that a step has of its own.
+- "aside": the step ran inside or beside another, so a replay need not come to it.
 
-A job can have 10,000 steps, each with a result of up to 16 MB. A larger result raises 54000, and so does a step soon after that number. The name "needs", or that of another kind of step, raises 42809.';
+A job can have about 10,000 steps, each with a result of up to 16 MB (54000). The name "needs", or that of another kind of step, raises 42809.';
 
 CREATE FUNCTION queen.await_step(message_id uuid, receipt uuid, step text, timeout interval DEFAULT NULL, options jsonb DEFAULT NULL,
 	OUT outcome text, OUT result jsonb)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_await_step';
 COMMENT ON FUNCTION queen.await_step(uuid, uuid, text, interval, jsonb) IS
-'Returns a step of a running job, with the outcome "saved", "signalled", "ended" (children and needs), timed_out or "cancelled". Your code must return after "waiting" (the job runs again once the step is written) and "lost" (the receipt is invalid, or the job was cancelled).
+'Returns a step of a running job, with the outcome "saved", "signalled", "ended" (children and needs), timed_out or "cancelled". Your code must return after "waiting" (the job runs again later) and "lost" (the receipt is invalid, or the job was cancelled).
 
 "timeout" (at most ten years; null is forever) counts from the step''s first call. The options are:
 
 - "sleep": no signal is expected.
-- "cancellable": asks for cleanup. Only such a wait ends as "cancelled".
+- "cancellable": asks for cleanup.
 - "wait": if false, the job keeps running. An unwritten step is then "pending", and an unknown one "absent".
 - "round": 2 for the second wait for this name, and so on.
-- "also": further waits that begin now, as objects with "step", "timeout", "sleep", "cancellable" and "round". The job runs again when any of them ends, so leave out those that have ended.
-- wake_on: with "any", the default, so does a signal of any other name. With "step", it does not.
-- "failure": reads that saved failure of the step, with the outcome "failed".
+- "also": further waits, as objects with "step", "timeout", "sleep", "cancellable" and "round". The job runs again when any has ended.
+- wake_on: with "step", signals of other names do not wake the job.
+- "failure": reads that saved failure, with the outcome "failed".
 
-For children and needs, the result has the counts "total", "ended" and "completed", and the array "jobs", with each job''s "name", "queue", message_id, "state" and "result", in enqueue order. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged, dropped or unfinished, as it was when the wait ended. Beyond 10,000 jobs or 16 MB, the result has resume_after; pass that as the option "after".';
+For children and needs, the result has the counts "total", "ended" and "completed", and the array "jobs", with each one''s "name", "queue", message_id, "state" and "result", in enqueue order. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged, dropped or unfinished. Beyond 10,000 jobs or 16 MB, pass the result''s resume_after as the option "after".';
 
 CREATE FUNCTION queen.load_steps(message_id uuid, receipt uuid, options jsonb DEFAULT NULL)
 RETURNS json LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_load_steps';
 COMMENT ON FUNCTION queen.load_steps(uuid, uuid, jsonb) IS
-'Returns all steps of a running job for a replay, or "lost" as queen.await_step does. The array "steps" has each one''s "step", "round", "kind", "outcome" and "result", in the order in which they ended. Read one that is marked "large", as unread signals are, with queen.await_step. A failure''s "then" lists what a replay must come to before any new step. "passed" has the answers of queen.had_passed, and "last" the furthest step or wait. woken_by names the wait that has ended last, unless the job has saved or begun a step since.';
+'Returns all steps of a running job for a replay, or "lost". The array "steps" has each one''s "step", "round", "kind", "outcome" and "result", in the order in which they ended. Read one that is marked "large" with queen.await_step. A failure''s "then" lists what a replay must come to before any new step. "passed" has the answers of queen.had_passed, "last" the furthest step or wait, and woken_by the wait that has just ended.';
 
 CREATE FUNCTION queen.step_key(idempotency_key uuid, step text, options jsonb DEFAULT NULL)
 RETURNS uuid LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_step_key';
 COMMENT ON FUNCTION queen.step_key(uuid, text, jsonb) IS
-'Returns an idempotency key for one step, from the job''s queen.idempotency_key. It is a UUID of version 8, made of the SHA-256 hash of that key''s bytes and the name in UTF-8.';
+'Returns an idempotency key for one step: a UUID of version 8, from the SHA-256 hash of the job''s key and the name in UTF-8.';
 
 CREATE FUNCTION queen.signal_job(queue text, message_id uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_job';
 COMMENT ON FUNCTION queen.signal_job(text, uuid, text, jsonb, jsonb) IS
-'Writes a job''s step in your transaction, and wakes the job if it waits for it. The signal is kept if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), or "finished" if keep_finished has kept the job. Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.
+'Writes a job''s step in your transaction, even if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), or "finished". Limits are those of queen.save_step.
 
-If there is no such job, the call raises 42704; with the option missing_ok, it returns "absent". If the job waits for the name again, that wait gets the signal. The option "keep" stores a late signal for such a wait, and returns "kept".';
+A missing job raises 42704, or with the option missing_ok returns "absent". The option "keep" stores a late signal for the next wait for that name, and returns "kept".';
 
 CREATE FUNCTION queen.signal_by_key(queue text, dedup_key text, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_by_key';
 COMMENT ON FUNCTION queen.signal_by_key(text, text, text, jsonb, jsonb) IS
-'Like queen.signal_job, for the last job that was enqueued with this dedup_key.';
+'Like queen.signal_job, for the last job with this dedup_key, until it has finished.';
 
 CREATE FUNCTION queen.forget_failure(queue text, message_id uuid, step text, options jsonb DEFAULT NULL)
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_forget_failure';
 COMMENT ON FUNCTION queen.forget_failure(text, uuid, text, jsonb) IS
-'Deletes the saved failures of a dead job''s step, so that a retry runs the step again. Returns their number, which is 0 unless the job is dead.';
+'Deletes the saved failures of a dead job''s step, so that a retry runs the step again. Returns their number.';
 
 CREATE FUNCTION queen.list_steps(queue text, message_id uuid, options jsonb DEFAULT NULL,
 	OUT step text, OUT kind text, OUT state text, OUT result jsonb, OUT total integer, OUT ended integer, OUT completed integer,
@@ -156,12 +149,12 @@ CREATE FUNCTION queen.list_steps(queue text, message_id uuid, options jsonb DEFA
 	OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_steps';
 COMMENT ON FUNCTION queen.list_steps(text, uuid, jsonb) IS
-'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children", "needs", "failure" or "marker" (of queen.had_passed), and its state is an outcome of queen.await_step. A second wait or failure has a name such as "approval#2". For children and needs, "total", "ended" and "completed" count the step''s jobs. Steps last as long as their job.
+'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children", "needs", "failure" or "marker" (of queen.had_passed), and its state is an outcome of queen.await_step. A second wait or failure has a name such as "approval#2".
 
-The option "step" selects one step and its jobs. "only" selects "steps", "jobs", "unfinished" jobs, "dead" jobs, "dependents", or the "strict" ones among those, whose on_failure is "wait". max_rows and "after" work as in queen.list_jobs.';
+The options are max_rows, "after", "step", and "only", which selects "steps", "jobs", "unfinished" or "dead" jobs, "dependents", or the "strict" ones, whose on_failure is "wait".';
 
 CREATE PROCEDURE queen.wait_job(queue text, message_id uuid, timeout interval DEFAULT '30 seconds', options jsonb DEFAULT NULL,
 	INOUT state text DEFAULT NULL, INOUT result jsonb DEFAULT NULL, INOUT last_error text DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_wait_job';
 COMMENT ON PROCEDURE queen.wait_job(text, uuid, interval, jsonb, text, jsonb, text) IS
-'Sleeps until a job has finished or died, or until the timeout (at most a day), and returns its state and result once they are on disk. It holds no snapshot, so it cannot run in a transaction block (2D000). Without keep_finished, a finished job is "absent", with a NOTICE.';
+'Sleeps until a job has finished or died, or until the timeout (at most a day), and returns its state and result once they are on disk. Without keep_finished, a finished job is "absent".';

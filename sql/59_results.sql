@@ -23,10 +23,10 @@ SELECT pg_catalog.pg_extension_config_dump('queen.results', '');
 CREATE FUNCTION queen.write_results(writes json, options jsonb DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_write_results';
 COMMENT ON FUNCTION queen.write_results(json, jsonb) IS
-'Applies an array of writes, in order. It waits for a locked result for at most queen.flush_timeout (QN002). A value may have 64 MB (54000).';
+'Applies an array of writes, in order. A value may have 64 MB (54000).';
 
 CREATE PROCEDURE queen.wait_results(queue text, ids text[], versions bigint[] DEFAULT NULL, timeout interval DEFAULT '30 seconds',
 	options jsonb DEFAULT NULL, INOUT results json DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_wait_results';
 COMMENT ON PROCEDURE queen.wait_results(text, text[], bigint[], interval, jsonb, json) IS
-'Sleeps until one of the results exists in another version than the caller has, or until the timeout (at most a day). Returns an array of those results once they are on disk, as objects with "id", "state", "version", and either "value", which is JSON in a string, or "error". The version -1 asks only for a failure or cancellation. Only with a timeout of 0 can it run in a transaction block (2D000).';
+'Sleeps until one of the results exists in another version than the caller has, or until the timeout (at most a day; in a transaction block, 0). Returns those results once they are on disk, as objects with "id", "state", "version", and "value" (JSON in a string) or "error". The version -1 asks only for a failure or cancellation.';

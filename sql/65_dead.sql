@@ -9,7 +9,7 @@ CREATE FUNCTION queen.list_dead_causes(queue text, cause text DEFAULT NULL, erro
 	OUT example_dead_id bigint, OUT example_message_id uuid, OUT example_error text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_dead_causes';
 COMMENT ON FUNCTION queen.list_dead_causes(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
-'Groups the dead letters that match the filters of queen.search_dead by cause, most frequent first, with the latest as an example. Causes beyond max_rows share a row with a null "cause".';
+'Groups the matching dead letters by cause, most frequent first. Causes beyond max_rows share a row with a null "cause".';
 
 CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL,
@@ -21,11 +21,7 @@ CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, error tex
 	OUT enqueued_at timestamptz, OUT dead_at timestamptz, OUT timer_key text, OUT priority text, OUT cause text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_search_dead';
 COMMENT ON FUNCTION queen.search_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer, bigint[]) IS
-'Returns the dead letters that match all given filters, oldest first. A consumer sees those of the groups that its grants cover. An unknown queue raises 42704, unless timers have left dead letters for it.
-
-"cause" is exactly as queen.list_dead_causes shows it, and "error" a substring of the last error. "since" (inclusive) and "before" apply to dead_at. dead_ids selects single letters. consumer_group and "partition" need a log queue, and "key" a work queue (42809). Content filters and paging are as in queen.list_jobs.
-
-enqueued_at is when the message was sent. A timer''s dead letter has a timer_key, and no group or offset. A dead_id is assigned before the commit, so a lower one can appear later.';
+'Returns the dead letters that match all given filters, oldest first. "error" is a substring of the last error, and "since" (inclusive) and "before" apply to dead_at. A consumer sees those of its groups, and needs a grant without a group for jobs and timers. A dead_id is assigned before the commit, so a lower one can appear later.';
 
 CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT queen.optional(NULL::text), error text DEFAULT queen.optional(NULL::text),
 	consumer_group text DEFAULT queen.optional(NULL::text),
@@ -37,7 +33,7 @@ CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT queen.optional(N
 	dead_ids bigint[] DEFAULT queen.optional(NULL::bigint[]), out_of_order boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_dead';
 COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval, bigint[], boolean) IS
-'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job, at once or after "delay" (up to a year). Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed. If one would arrive after newer events, the call raises 55000 and names the replay that keeps the order, unless out_of_order is true.';
+'Sends the matching dead letters again, deletes them, and returns their number. Jobs keep their ids, and become ready at once or after "delay" (up to a year). If a newer job has taken one''s dedup_key, the call raises 55000 unless you pass out_of_order. Events go by default only to the groups in which they failed, which must still exist.';
 
 CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT queen.optional(NULL::text), error text DEFAULT queen.optional(NULL::text),
 	consumer_group text DEFAULT queen.optional(NULL::text),
@@ -48,25 +44,21 @@ CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT queen.optional(
 	max_rows integer DEFAULT queen.optional(NULL::integer), dead_ids bigint[] DEFAULT queen.optional(NULL::bigint[]))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_delete_dead';
 COMMENT ON FUNCTION queen.delete_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, bigint[]) IS
-'Deletes the dead letters that match the filters of queen.search_dead, and returns their number.';
+'Deletes the matching dead letters, and returns their number.';
 
 CREATE FUNCTION queen.idempotency_key(message_id uuid, headers jsonb)
 RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_idempotency_key';
 COMMENT ON FUNCTION queen.idempotency_key(uuid, jsonb) IS
-'Returns the id under which a message was first sent, even after its dead letter was retried. Pass the columns of queen.pop, queen.dequeue or queen.search_dead. A new message with copied headers has its own key.';
+'Returns the id under which a message was first sent, even after its dead letter was retried.';
 
 CREATE FUNCTION queen.skip(queue text, consumer_group text, partition text, msg_offset bigint DEFAULT queen.optional(NULL::bigint))
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_skip';
 COMMENT ON FUNCTION queen.skip(text, text, text, bigint) IS
-'Makes the next message of a group in a partition a dead letter, so that the partition continues at once, and returns its offset. Returns null if there is none, or if it is not at msg_offset, which makes the call safe to repeat.
-
-The dead letter keeps the last error. A lease on the partition is lost (QN001), and its other messages are redelivered. Waits for a transaction that is using the position, and returns null if that completes the message. A work queue raises 42809.';
+'Makes a group''s next message in a partition a dead letter, ends any lease there, and returns the offset. Returns null if there is none, or if it is not at msg_offset, which makes the call safe to repeat.';
 
 CREATE FUNCTION queen.find(queue text, message_id uuid, partition text DEFAULT NULL,
 	OUT place text, OUT partition text, OUT msg_offset bigint, OUT consumer_group text, OUT dead_id bigint,
 	OUT enqueued_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_find';
 COMMENT ON FUNCTION queen.find(text, uuid, text) IS
-'Returns where a message is: "log" (consumed or not), "dead" (once for each group in which it failed), "work", "timer" or "finished". There is no row if it is uncommitted, rolled back, dropped as a duplicate, or deleted.
-
-A log is searched forward from 10 minutes before the time in the id. For a deleted message, that reads everything pushed since, so name the partition if you can. An unknown queue raises 42704, an invalid id 22023, and a damaged message XX001.';
+'Returns where a message is: "log" (consumed or not), "dead" (once for each group), "work", "timer" or "finished". Searching for a deleted event reads everything pushed since, so name the partition if you can.';

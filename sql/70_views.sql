@@ -27,14 +27,12 @@ CREATE VIEW queen.pg_stat_queen_blocked AS
 	LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid OPERATOR(pg_catalog.=) l.pid
 	LEFT JOIN pg_catalog.pg_prepared_xacts p ON p.transaction OPERATOR(pg_catalog.=) b.blocking_xid;
 COMMENT ON VIEW queen.pg_stat_queen_blocked IS
-'Partitions that cannot deliver to a group, for these reasons:
+'Partitions that cannot deliver to a group, with the blocking transaction, for these reasons:
 
-- "retry delay": the message at msg_offset has failed with "error".
-- "open transaction": a consumer has taken or completed messages, and has not committed. A work queue has one row for each such transaction.
+- "retry delay": the message at msg_offset has failed.
+- "open transaction": a consumer has taken or completed messages, and has not committed. Work queues have such rows too.
 - "behind a push": the next message is not committed yet.
-- "append lock", without a group: a commit, drop or cleanup has waited over 100 ms for a process that is writing to the partition.
-
-The last four columns identify the blocking transaction, and when it began or was prepared.';
+- "append lock": a commit, drop or cleanup has waited over 100 ms for a writer of the partition.';
 
 CREATE FUNCTION queen_internal.stat_limits(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text,
 	OUT in_flight bigint, OUT delivered bigint, OUT waiting_since timestamptz)

@@ -26,4 +26,4 @@ COMMENT ON COLUMN queen.pg_stat_queen_events.since IS 'When the server started.'
 CREATE FUNCTION queen.reset_state_stats(queue text DEFAULT queen.optional(NULL::text))
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_state_stats';
 COMMENT ON FUNCTION queen.reset_state_stats(text) IS
-'Resets the counters of a queue (42704 if unknown), its groups and its job types; by default, those of all tenants. A rollback does not undo this. Returns the time, or null without preloading.';
+'Resets the counters of a queue, its groups and its job types, or those of all tenants. A rollback does not undo this.';

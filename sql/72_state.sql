@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.rollup_rebuild(queue text DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_rollup_rebuild';
 COMMENT ON FUNCTION queen.rollup_rebuild(text) IS
-'Recounts the messages of a work queue, or of all, without blocking its users. Returns how many counts were wrong, and corrects them at commit. Waits up to queen.flush_timeout for a concurrent rebuild (QN002). Errors: 42704 for an unknown queue, 42809 for a log queue.';
+'Recounts the messages of a work queue, or of all, without blocking its users, and returns how many counts it has corrected.';
 
 CREATE FUNCTION queen_internal.rollup_drift(OUT log_id bigint, OUT priority smallint, OUT shard smallint, OUT ready bigint, OUT in_flight bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_rollup_drift';
@@ -25,7 +25,7 @@ COMMENT ON FUNCTION queen_internal.stat_rollup() IS 'The row of pg_stat_queen_ro
 CREATE VIEW queen.pg_stat_queen_rollup AS
 	SELECT s.* FROM queen_internal.stat_rollup() s WHERE s.failures IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_rollup IS
-'How often message counts were wrong since the server started, in all databases. All zero unless somebody changes queen''s tables or disables their triggers.';
+'How often message counts were wrong since the server started, in all databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.failures IS 'Transactions that failed because a count would have fallen below zero (QN003).';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.rebuilds IS 'Queues whose messages were counted again because of that.';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.mended IS 'Number of corrections. One correction covers one priority of one queue.';
@@ -33,7 +33,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_rollup.mended IS 'Number of corrections. O
 CREATE FUNCTION queen.collect()
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_collect';
 COMMENT ON FUNCTION queen.collect() IS
-'Collects the state of this database''s queues now, and returns the time. Without preloading, only this session sees the result. Errors: 25001 if the transaction has modified data, QN004 if message counts are wrong.';
+'Collects this database''s statistics now. Without preloading, only this session sees the result.';
 
 CREATE FUNCTION queen_internal.stat_queue_states(OUT tenant uuid, OUT queue text, OUT queue_id bigint, OUT kind text, OUT paused boolean, OUT priority text, OUT ready bigint,
 	OUT in_flight bigint, OUT blocked bigint, OUT exhausted bigint, OUT expired bigint, OUT oldest_ready_age double precision,
@@ -62,12 +62,12 @@ COMMENT ON FUNCTION queen_internal.stat_collector() IS 'The row of pg_stat_queen
 CREATE FUNCTION queen.reset_collector_stats()
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_collector';
 COMMENT ON FUNCTION queen.reset_collector_stats() IS
-'Resets the counters of pg_stat_queen_collector.';
+'Resets pg_stat_queen_collector.';
 
 CREATE VIEW queen.pg_stat_queen_queues AS
 SELECT s.*, CASE WHEN s.priority IS NOT NULL THEN s.messages - s.ready - s.in_flight - s.exhausted - s.expired END AS waiting FROM queen_internal.stat_queue_states() s;
 COMMENT ON VIEW queen.pg_stat_queen_queues IS
-'One row for each log queue, and for each priority of a work queue, as of the last collection (queen.collect_interval). It is read from shared memory.';
+'One row for each log queue, and for each priority of a work queue, as of the last collection.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.paused IS 'Whether deliveries are stopped (queen.pause).';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.priority IS 'high, medium or low; null for a log queue.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.ready IS 'Messages that wait for a consumer, even if the queue is paused or one of its options delays them. Exact for a work queue. For a log queue an estimate for the consumer group that has most to do; without a group, all retained messages.';

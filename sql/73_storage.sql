@@ -38,7 +38,7 @@ CREATE VIEW queen.pg_stat_queen_storage AS
 		h.kind AS horizon_kind, h.pid AS horizon_pid, h.name AS horizon_name, h.since AS horizon_since, h.age::pg_catalog.int8 AS horizon_age
 	FROM member m CROSS JOIN LATERAL queen_internal.stat_storage(m.oid) s LEFT JOIN horizon h ON true;
 COMMENT ON VIEW queen.pg_stat_queen_storage IS
-'The size of each of queen''s tables. The horizon columns identify what keeps vacuum from removing dead rows. It reads at most 32 pages of each table, and never waits: sizes are null while a table is locked.';
+'The size of each of queen''s tables, or null while it is locked. The horizon is what keeps vacuum from removing dead rows.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.live_rows IS 'Estimate of PostgreSQL''s statistics.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.dead_rows IS 'Estimate of PostgreSQL''s statistics: rows that were deleted or changed and not removed yet. 0 after a crash of the server.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.heap_bytes IS 'The rows, without what is stored out of line.';

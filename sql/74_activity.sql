@@ -6,11 +6,11 @@ CREATE FUNCTION queen.stat_consumers(queue text DEFAULT NULL,
 	OUT last_call timestamptz, OUT first_call timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_consumers';
 COMMENT ON FUNCTION queen.stat_consumers(text) IS
-'Returns pg_stat_queen_consumers. If the given queue''s partitions times groups exceed 1,000, "held" is null, and a session counts as working if its last call took messages.';
+'Returns pg_stat_queen_consumers. If the queue''s partitions times groups exceed 1,000, "held" is null.';
 
 CREATE VIEW queen.pg_stat_queen_consumers AS SELECT s.* FROM queen.stat_consumers() s;
 COMMENT ON VIEW queen.pg_stat_queen_consumers IS
-'One row for each session and each work queue or group that it has asked for messages, even a missing one. Messages whose session is gone have a row without a pid. Reads the current leases from the tables. Only pg_read_all_stats and the queue''s admins see the state and times of other roles'' sessions.';
+'One row for each session and each queue or group that it has asked for messages. Messages whose session is gone have a row without a pid. Only pg_read_all_stats and the queue''s admins see the state of other roles'' sessions.';
 COMMENT ON COLUMN queen.pg_stat_queen_consumers.queue IS 'It need not exist. Of the missing queues that a session has asked for, the last one is shown.';
 COMMENT ON COLUMN queen.pg_stat_queen_consumers.consumer_group IS 'Null for a work queue, and while the queue or group does not exist.';
 COMMENT ON COLUMN queen.pg_stat_queen_consumers.role IS 'The role of the last call, after SET ROLE.';
@@ -29,20 +29,16 @@ CREATE FUNCTION queen.throughput(queue text DEFAULT NULL, consumer_group text DE
 	OUT backlog bigint, OUT oldest_age double precision, OUT minutes integer)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 60 AS 'MODULE_PATHNAME', 'queen_throughput';
 COMMENT ON FUNCTION queen.throughput(text, text, interval, interval, timestamptz, uuid) IS
-'Returns the traffic of a queue or group in each step of a period, oldest first. Both intervals are whole minutes, up to a day. The period ends with the current minute or at "until", rounded up. Without a queue, it sums all that the caller may see, including dropped ones unless the caller is limited to some queues.
+'Returns the traffic of a queue or group, or of all, in each step of a period, oldest first. The period ends now or at "until". Both intervals are whole minutes, and only the last day is known.
 
-"failed" counts failures that consumers reported, and like a job type also the attempts of jobs that timed out or were rolled back. A job that its framework discards after an error has failed, and is not "completed". A group''s "added" is its queue''s. "backlog" (ready and blocked messages) and oldest_age (seconds) are the peaks of samples taken each minute. "minutes" counts the minutes with data. Null means unknown: the server was down or not recording, or the minutes are more than a day old. It shows the same history as queen.stat_history.
-
-Members of pg_monitor may name any tenant; by default their sum covers all. Errors: 42704 for an unknown queue or group, 42809 for a group of a work queue.';
+"failed" includes jobs that timed out, rolled back, or were discarded after an error. "backlog" (ready and blocked messages) and oldest_age (seconds) are peaks. "minutes" counts the minutes with data, and null means unknown.';
 
 CREATE FUNCTION queen.list_problems(queue text DEFAULT NULL, max_rows integer DEFAULT NULL, tenant uuid DEFAULT NULL,
 	OUT severity text, OUT code text, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT since timestamptz,
 	OUT message text, OUT detail text, OUT hint text, OUT total bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_problems';
 COMMENT ON FUNCTION queen.list_problems(text, integer, uuid) IS
-'Returns what needs attention as of the last collection, worst first. "queue" (42704 if unknown) selects its problems and those of the database. "total" counts the rows regardless of max_rows, and "tenant" is as in queen.throughput.
-
-"severity" is critical, warning or notice. "message" says what is wrong, "detail" why, and "hint" what to do. "since" is null if unknown. Programs should rely on "code": later versions may add codes, and change texts and thresholds. Problems of the database have a null queue. A role that is limited to some queues sees only those database problems that make its list incomplete.';
+'Returns what needs attention as of the last collection, worst first. "queue" selects its problems and those of the database. "severity" is critical, warning or notice, and "total" counts the rows regardless of max_rows. Programs should rely on "code": later versions may add codes, and change texts and thresholds.';
 
 CREATE FUNCTION queen.list_queue_stats(queue text DEFAULT NULL, search text DEFAULT NULL, order_by text DEFAULT 'name',
 	unattended boolean DEFAULT false, after text DEFAULT NULL, max_rows integer DEFAULT NULL,
@@ -53,9 +49,7 @@ CREATE FUNCTION queen.list_queue_stats(queue text DEFAULT NULL, search text DEFA
 	OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_queue_stats';
 COMMENT ON FUNCTION queen.list_queue_stats(text, text, text, boolean, text, integer) IS
-'Returns a page of the tenant''s queues, without reading messages. "search" selects names that contain it, ignoring ASCII case, and "unattended" queues with ready messages and no consumer. order_by is "name" or, descending, "backlog" (ready and blocked), "age", "rate" (added or completed) or "dead". Only "name" includes queues not yet collected. For the next page, pass the last resume_after as "after".
-
-The counts are those of pg_stat_queen_queues, summed over priorities; "scheduled" includes a log queue''s timers. Rates count like queen.throughput, per second over about the last minute, and are null on a standby or without preloading. A new or purged queue has nulls until the next collection, but "paused" and "consumers" are always current.';
+'Returns the counts of pg_stat_queen_queues for each queue, and rates per second over the last minute (null on a standby or without preloading). "search" selects names that contain it, and "unattended" queues with ready messages and no consumer. order_by is "name", "backlog", "age", "rate" or "dead"; only "name" includes queues not yet collected.';
 
 CREATE FUNCTION queen.sum_queue_stats(OUT queues bigint, OUT paused bigint, OUT unattended bigint, OUT consumers bigint,
 	OUT ready bigint, OUT blocked bigint, OUT in_flight bigint, OUT scheduled bigint, OUT running bigint, OUT retrying bigint,
@@ -63,26 +57,26 @@ CREATE FUNCTION queen.sum_queue_stats(OUT queues bigint, OUT paused bigint, OUT 
 	OUT added_rate double precision, OUT completed_rate double precision, OUT failed_rate double precision, OUT collected_at timestamptz)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_sum_queue_stats';
 COMMENT ON FUNCTION queen.sum_queue_stats() IS
-'Returns the totals of queen.list_queue_stats, or nulls before the first collection. "queues", "paused" and "unattended" count queues, "consumers" counts each session or worker once, and oldest_ready_age is the maximum.';
+'Returns the totals of queen.list_queue_stats, or nulls before the first collection.';
 
 CREATE FUNCTION queen.list_blocked(queue text, max_rows integer DEFAULT NULL,
 	OUT tenant uuid, OUT queue text, OUT partition text, OUT consumer_group text, OUT msg_offset bigint, OUT reason text,
 	OUT attempts integer, OUT blocked_until timestamptz, OUT error text, OUT blocking_xid xid)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_blocked';
 COMMENT ON FUNCTION queen.list_blocked(text, integer) IS
-'Returns the rows of pg_stat_queen_blocked for one log queue; a work queue has none. A consumer sees the groups that its grants cover. It omits a group''s uncommitted first pop from a partition. If partitions times groups exceed 1,000, it checks only the ten partitions of each group that had the most messages behind a retry at the last collection.';
+'Returns pg_stat_queen_blocked for a log queue, without a group''s uncommitted first pop from a partition. If partitions times groups exceed 1,000, it checks only each group''s ten most blocked partitions.';
 
 CREATE FUNCTION queen.list_limit_stats(queue text, max_rows integer DEFAULT NULL,
 	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text, OUT in_flight bigint,
 	OUT delivered bigint, OUT waiting_since timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_limit_stats';
 COMMENT ON FUNCTION queen.list_limit_stats(text, integer) IS
-'Returns the rows of pg_stat_queen_limits for one queue: first the queue or its groups, then its keys.';
+'Returns pg_stat_queen_limits.';
 
 CREATE FUNCTION queen.demand(queue text, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_demand';
 COMMENT ON FUNCTION queen.demand(text, text, jsonb) IS
-'Returns how many deliveries run or could run within the limits, as of the last collection: jobs, or for a log the partitions of a group, or of all groups. It is at least 1 after a delivery in the last minute, and whenever the collection may have missed work. A queue that your tenant lacks has 0. Under limits per key, it counts up to 10,000 ready jobs, and estimates if there are many keys. Error: 55000 on a standby.';
+'Returns how many deliveries run or could run within the limits, as of the last collection: jobs, or a log''s partitions. It is at least 1 after a delivery in the last minute, and whenever the collection may have missed work. Under limits per key, it counts up to 10,000 ready jobs. An unknown queue has 0, and a standby raises 55000.';
 
 CREATE FUNCTION queen.stat_demand(options jsonb DEFAULT NULL,
 	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT demand bigint)

@@ -19,18 +19,18 @@ COMMENT ON FUNCTION queen_internal.stat_hotlist_pool() IS 'The row of pg_stat_qu
 CREATE FUNCTION queen.reset_hotlist_stats()
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_hotlist';
 COMMENT ON FUNCTION queen.reset_hotlist_stats() IS
-'Resets the counters of pg_stat_queen_hotlist_pool and of this database''s pg_stat_queen_hotlist.';
+'Resets the counters of the hot-list''s two views.';
 
 CREATE FUNCTION queen.hotlist_candidates(queue text, consumer_group text, k integer DEFAULT 100,
 	OUT partition_id bigint, OUT partition text, OUT ready_age double precision)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_hotlist_candidates';
 COMMENT ON FUNCTION queen.hotlist_candidates(text, text, integer) IS
-'Returns up to k (1 to 10000) partitions in the order in which the group''s next pop would try them, and how many seconds each has been ready. A pop may reorder those beyond the 64th. It is empty until the group pops without naming a partition. Errors: 42704 for an unknown queue or group, 55000 without a hot-list.';
+'Returns up to "k" (at most 10000) partitions that the group''s next pop would try, and how many seconds each has been ready. Without a hot-list, it raises 55000.';
 
 CREATE FUNCTION queen.hotlist_reseed(queue text, consumer_group text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_hotlist_reseed';
 COMMENT ON FUNCTION queen.hotlist_reseed(text, text) IS
-'Scans the queue for partitions with work for the group, as happens every queen.hotlist_reseed_interval. Returns false if another session is doing so, or the hot-list has no room. Errors are as in queen.hotlist_candidates.';
+'Scans the queue for partitions with work for the group. Returns false if another session is doing so, or the hot-list has no room.';
 
 CREATE VIEW queen.pg_stat_queen_hotlist AS
 	SELECT d.datname AS database, s.database AS database_id, q.tenant, q.name AS queue, g.name AS consumer_group,

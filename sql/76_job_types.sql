@@ -11,7 +11,7 @@ CREATE FUNCTION queen.stat_job_types(queue text DEFAULT NULL, options jsonb DEFA
 	OUT wait_total double precision, OUT run_total double precision, OUT stats_reset timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_job_types';
 COMMENT ON FUNCTION queen.stat_job_types(text, jsonb) IS
-'Returns pg_stat_queen_job_types. Set the option "troubled" to true to omit types whose state is "ok", and "public" to get only the class of an error, unless its queue has the option expose_errors.';
+'Returns pg_stat_queen_job_types. The option "troubled" omits types that are "ok", and "public" shows errors as pg_monitor sees them.';
 
 CREATE VIEW queen.pg_stat_queen_job_types AS SELECT * FROM queen.stat_job_types();
 COMMENT ON VIEW queen.pg_stat_queen_job_types IS

@@ -14,7 +14,7 @@ CREATE VIEW queen.pg_stat_queen_workers AS
 		s.last_sqlstate, s.last_error
 	FROM queen_internal.stat_workers() s LEFT JOIN pg_catalog.pg_database d ON d.oid OPERATOR(pg_catalog.=) s.database;
 COMMENT ON VIEW queen.pg_stat_queen_workers IS
-'One row for each task of each background worker, in all databases, excluding handlers. A worker without a process has one row without a task. Counters start with the process.';
+'One row for each task of each background worker, in all databases, excluding handlers.';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.database IS 'Null for the launcher, which serves all databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.worker IS 'launcher (starts the others), keeper (clean-up and statistics), pulse (timers and waiting consumers), or compactor (returns disk space, and is shown only meanwhile).';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.pid IS 'Null while the database sleeps or waits for its turn, and for a pulse whose work the keeper does.';

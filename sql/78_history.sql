@@ -33,6 +33,4 @@ CREATE FUNCTION queen.stat_history(queue text DEFAULT NULL, consumer_group text 
 	OUT wait_mean double precision, OUT run_mean double precision, OUT run_max double precision)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_history';
 COMMENT ON FUNCTION queen.stat_history(text, text, text, interval, timestamptz, uuid, jsonb) IS
-'Returns the history of all queues, or of a queue, group or job type, oldest first. It is kept for queen.history_days, and includes the minute under way. Only that minute is lost in a crash or failover, and missing on a standby. An empty "type" means untyped jobs.
-
-Each row covers so many "minutes": one within the last hour, 15 within a day, 60 within a week, and beyond that a day (in UTC). The other arguments and columns are those of queen.throughput; a type has no "added", "delivered" or backlog. wait_mean, run_mean and run_max are the seconds that jobs have waited, and that completed ones have run. Null means that nothing of the step is known.';
+'Like queen.throughput, but goes back queen.history_days, and also has job types; an empty "type" means untyped jobs. A row covers a minute within the last hour, 15 within a day, 60 within a week, and beyond that a day (in UTC). The last three columns are seconds. Only the minute under way is lost in a crash, and missing on a standby.';

@@ -27,12 +27,10 @@ CREATE FUNCTION queen.stat_problems(queue text DEFAULT NULL, max_rows integer DE
 	OUT message text, OUT detail text, OUT hint text, OUT total bigint, OUT subject text, OUT message_id uuid, OUT dismissed boolean, OUT as_seen text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_problems';
 COMMENT ON FUNCTION queen.stat_problems(text, integer, uuid, jsonb) IS
-'Like queen.list_problems. "subject" is the job type (empty for jobs without one) or cron rule that a problem is about, and message_id a job that shows its cause. The option with_dismissed adds the problems that are "dismissed" and still hold, at the end; only_dismissed lists just those. as_seen is for queen.dismiss_problem.';
+'Like queen.list_problems. "subject" is the job type or cron rule that a problem is about, and message_id a job that shows its cause. The option with_dismissed adds dismissed problems, and only_dismissed lists just those.';
 
 CREATE FUNCTION queen.dismiss_problem(queue text, code text, consumer_group text DEFAULT queen.optional(NULL::text),
 	subject text DEFAULT queen.optional(NULL::text), options jsonb DEFAULT NULL)
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_dismiss_problem';
 COMMENT ON FUNCTION queen.dismiss_problem(text, text, text, text, jsonb) IS
-'Hides the current problems of a queue that have this code, and this group and subject if they are given, and returns their number. A problem comes back when it becomes more severe or has a new cause, such as another error or dead letter. One without a known beginning comes back after a day.
-
-The option "restore" undoes the dismissal instead. The option as_seen takes values of that column of queen.stat_problems, separated by spaces: only those problems are changed, and only if they have had no new cause since.';
+'Hides a queue''s current problems with this code, and returns their number. One comes back when it becomes more severe or has a new cause, or after a day if its beginning is unknown. The option "restore" undoes a dismissal. The option as_seen takes values of that column of queen.stat_problems, separated by spaces, and changes only those problems, unless they have a new cause.';

@@ -17,7 +17,7 @@ COMMENT ON FUNCTION queen_internal.verify_mend_rule(uuid, text, text) IS 'Part o
 CREATE FUNCTION queen.verify_pages(options jsonb DEFAULT NULL, OUT table_name text, OUT relation text, OUT block bigint, OUT error text, OUT repair text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_pages';
 COMMENT ON FUNCTION queen.verify_pages(jsonb) IS
-'Returns the pages of the tables and their indexes that cannot be read, up to 100 of each, and a statement that repairs each, if there is one. A table''s repair discards the rows of such pages. If the caller may run amcheck, it also returns the indexes that fail its check, without a block.';
+'Returns up to 100 unreadable pages of each table and index, with a statement that repairs it; a table''s repair discards the rows of such pages. If you may run amcheck, it also checks the indexes.';
 
 CREATE FUNCTION queen.verify(repair boolean DEFAULT false, OUT item text, OUT object text, OUT problem text, OUT repaired boolean)
 RETURNS SETOF record LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
@@ -373,4 +373,4 @@ WHERE s.used > s.last_value - (NOT s.is_called)::int;
 END
 $$;
 COMMENT ON FUNCTION queen.verify(boolean) IS
-'Reads all messages of all tenants, and returns a row for each inconsistency, with the object''s internal id. With "repair", it corrects what it can without losing a message. If pages cannot be read, it returns only those.';
+'Reads all messages, and returns each inconsistency, or else the pages that cannot be read. With "repair", it writes, and corrects what it can without losing a message.';

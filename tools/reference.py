@@ -12,12 +12,11 @@ Runs inside tools/with_server.sh (make reference). The pages are written by hand
     settings            from pg_settings
     objects             types, tables and views that have a comment
 
-In a comment, a paragraph that begins with the line "Arguments:" becomes a list. It must have a line "  NAME: MEANING"
-for each argument, in order. Types and defaults come from the catalog, in the notation that README.md there explains.
+Types and defaults come from the catalog, in the notation that README.md there explains.
 
-To find out where a function may run, the script calls it with nulls: functions in C check the transaction before their
-arguments. (One in PL/pgSQL may not, and then counts as one that writes.) The check also requires errors.md to list
-every SQLSTATE that the sources raise, and a page for each function of the schema queen.
+To find out where a function may run, the script passes null for its required arguments: functions in C check the
+transaction before those. (One in PL/pgSQL may not, and then counts as one that writes.) The check also requires
+errors.md to list every SQLSTATE that the sources raise, and a page for each function of the schema queen.
 """
 import argparse
 import os
@@ -39,21 +38,10 @@ UNBOUNDED = {str(2**31 - 1), str(2**31 // 1000)}
 DIAGNOSTIC_VIEWS = {f"pg_stat_queen_{name}" for name in ("aborted", "events", "hotlist", "hotlist_pool", "rollup")}
 # Signatures leave out these types, and otherwise text. README.md has the same list.
 IMPLIED_TYPES = {"message|headers|options|result|containing|vars": "jsonb", "matching": "jsonpath", "payload": "bytea",
-                 "message_id|receipt|lease|tenant": "uuid", r"\w+_offset": "bigint", "attempts?": "integer",
-                 "delay|ttl|timeout": "interval", r"\w+_at|(\w+_)?(since|until)|before": "timestamptz"}
-# Arguments with these meanings are described once, in README.md. One whose comment says something else is listed.
-COMMON_ARGUMENTS = {
-    "containing": r"(a value that the JSON message contains, as with"
-                  r"|selects (JSON )?messages that contain this value, like the operator) @>",
-    "headers": r"an object that the headers contain|selects messages whose headers contain this object",
-    "matching": r"(a predicate on the JSON message, as with"
-                r"|selects (JSON )?messages for which this predicate is true, like the operator) @@",
-    "vars": r"the predicate's variables|the variables of \"?matching\"?"
-            r"|an object with the values of the variables in the predicate",
-    "after": r"the (last )?resume_after of the previous page|the previous page's last resume_after",
-    "max_rows": r"the page size",
-    "max_examined": r"the most (jobs|dead letters) to examine",
-}
+                 "message_id|receipt|lease|tenant": "uuid", "message_ids|receipts|leases": "uuid[]",
+                 r"\w+_offset": "bigint", r"max_\w+": "integer",
+                 "delay|ttl|timeout|wait|visibility|lease_time|dedup_window": "interval",
+                 r"\w+_at|since|until|before": "timestamptz"}
 
 
 def rows(query: str) -> list[list[str]]:
@@ -81,14 +69,14 @@ def state_of(begin: str, call: str) -> str:
 
 def where(call: str, kind: str, language: str) -> str:
     if kind == "p" and state_of("BEGIN", call) == "2D000":
-        return "Commits by itself."
+        return " Commits by itself."
     read_only = state_of("BEGIN READ ONLY", call)
     # others than C look at their arguments first
     if read_only == "00000" or (language == "c" and read_only != "25006"):
-        return "Reads only."
+        return " Reads only."
     if state_of("BEGIN ISOLATION LEVEL REPEATABLE READ", call) == "25000":
-        return "Writes; READ COMMITTED only."
-    return "Writes."
+        return " Needs READ COMMITTED."
+    return ""
 
 
 @dataclass
@@ -111,30 +99,18 @@ class Function:
         call = f"queen.{self.name}({', '.join(map(notation, self.arguments()))})"
         if self.kind == "p":
             return f"`CALL {call}`"
-        columns = [shortened(a[4:]) for a in split_arguments(self.signature) if a.startswith("OUT ")]
+        columns = [a.split()[1] for a in split_arguments(self.signature) if a.startswith("OUT ")]
         if self.view:
             return f"`{call}` → [the view's rows](views.md#{self.view})"
-        result = shortened(self.result).replace("record", f"({', '.join(map(notation, columns))})")
+        result = shortened(self.result).replace("record", f"({', '.join(columns)})")
         return f"`{call}`" if result == "void" else f"`{call} → {result}`"
 
     def use(self) -> str:
         call = f"{'CALL' if self.kind == 'p' else 'SELECT * FROM'} queen.{self.name}({self.nulls})"
-        return f"{where(call, self.kind, self.language)} Privilege: {self.right}."
-
-    def argument_list(self, paragraph: str) -> str:
-        meanings = dict(re.findall(r"(?m)^  (\w+): (.*)", paragraph))
-        if list(meanings) != [a.split()[0] for a in self.arguments()]:
-            sys.exit(f"the comment on queen.{self.name}() must list all its arguments, in order")
-        common = [name for name in meanings if re.fullmatch(COMMON_ARGUMENTS.get(name, ""), meanings[name])]
-        lines = [f"- **`{name}`**: {marked(meaning)}" for name, meaning in meanings.items() if name not in common]
-        if common:
-            lines.append("- The others are [common arguments](README.md#common-arguments).")
-        return "\n".join(lines)
+        return f"{self.right[0].upper()}{self.right[1:]}.{where(call, self.kind, self.language)}"
 
     def section(self) -> str:
-        paragraphs = [self.argument_list(paragraph) if paragraph.startswith("Arguments:\n") else marked(paragraph)
-                      for paragraph in self.comment.split("\n\n")]
-        return "\n\n".join([f"### {self.name}\n{self.head()}", f"*{self.use()}*", *paragraphs]) + "\n"
+        return f"### {self.name}\n{self.head()}\n\n*{self.use()}*\n\n{marked(self.comment)}\n"
 
     def row(self) -> list[str]:
         return [self.head(), marked(self.comment), self.use()]
@@ -147,7 +123,7 @@ class Functions:
         right_of = {name: right for name, right in rows("""
                 SELECT routine, coalesce(nullif(concat_ws(' or ',
                     CASE WHEN is_read THEN 'reader' END,
-                    CASE WHEN right_of = 'public' THEN 'any' WHEN is_read AND right_of = 'admin' THEN NULL
+                    CASE WHEN right_of = 'public' THEN 'anyone' WHEN is_read AND right_of = 'admin' THEN NULL
                          WHEN right_of <> 'owner' THEN right_of END,
                     CASE routine WHEN 'drop_handler' THEN 'admin' WHEN 'list_blocked' THEN 'consumer' END,
                     CASE WHEN right_of <> 'public' AND has_function_privilege('pg_monitor', p.oid, 'EXECUTE')
@@ -158,7 +134,7 @@ class Functions:
         for name, signature, nulls, kind, result, comment, language, view in rows("""
                 SELECT proname, pg_get_function_arguments(p.oid),
                   (SELECT string_agg('NULL::' || format_type(t, NULL), ', ' ORDER BY i)
-                   FROM unnest(proargtypes) WITH ORDINALITY a (t, i)),
+                   FROM unnest(proargtypes) WITH ORDINALITY a (t, i) WHERE i <= pronargs - pronargdefaults),
                   prokind, pg_get_function_result(p.oid), obj_description(p.oid, 'pg_proc'), lanname,
                   (SELECT min(relname) FROM pg_class c WHERE relnamespace = pronamespace AND relkind = 'v'
                      AND ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum)
@@ -189,7 +165,7 @@ def shortened(text: str) -> str:
 
 
 def notation(declaration: str) -> str:
-    """An argument or column, without a type that its name or default implies, and in brackets if that is null."""
+    """An argument, without a type that its name or default implies, and in brackets if that is null."""
     declaration, _, default = declaration.partition(" DEFAULT ")
     name, _, type_name = declaration.partition(" ")
     implied = next((implied for pattern, implied in IMPLIED_TYPES.items() if re.fullmatch(pattern, name)), "text")
@@ -236,9 +212,9 @@ def options_text(kind: str) -> str:
             SELECT name, w.options ->> name, l.options ->> name, type, minimum, maximum, meaning
             FROM queen_test_option_rows() WITH ORDINALITY, queen.describe_queues() w, queen.describe_queues() l
             WHERE w.queue = 'work' AND l.queue = 'log' AND w.options || l.options ? name ORDER BY ordinality"""):
-        if kind in (["both"] if work == log else [has for has, default in (("work", work), ("log", log)) if default]):
-            default = log if kind == "log" else work
-            lines.append([f"`{name}`", f"`{default}`", values_of(option_type, int(low), int(high)), meaning])
+        if kind == ("both" if work and log else "work" if work else "log"):
+            default = f"`{work}`; in a log, `{log}`" if kind == "both" and work != log else f"`{work or log}`"
+            lines.append([f"`{name}`", default, values_of(option_type, int(low), int(high)), meaning])
     return table(["Option", "Default", "Values", "Meaning"], lines)
 
 
@@ -265,8 +241,9 @@ def settings_text() -> str:
             bounds = [f"at least {amount(low, unit)}"] if int(low) > 0 else []
             if high and high not in UNBOUNDED:
                 bounds = [f"{amount(low, unit) if bounds else 'up'} to {amount(high, unit)}"]
-            values = "; ".join([f"`{amount(value, unit)}`", *bounds, *([f"unit: {unit}"] if unit else [])])
-            out.append(f"- **`{name}`** ({values}): {marked(re.sub(r'^Sets the ', 'The ', meaning))}")
+            values = "; ".join([f"`{amount(value, unit)}`", *bounds])
+            meaning = re.sub(r"^Sets (the|how) ", lambda m: f"{m[1].title()} ", meaning)
+            out.append(f"- **`{name}`** ({values}): {marked(meaning)}")
         out.append("")
     return "\n".join(out)
 
@@ -277,15 +254,12 @@ def objects_text() -> str:
         out.append(f"## {title}\n")
         for name, comment, columns in rows(f"""
                 SELECT relname, coalesce(obj_description(c.oid, 'pg_class'), obj_description(c.reltype, 'pg_type')),
-                  (SELECT string_agg(concat_ws(' ', attname,
-                     CASE relkind WHEN 'c' THEN format_type(atttypid, atttypmod) END), ', ' ORDER BY attnum)
-                   FROM pg_attribute
+                  (SELECT string_agg(attname, ', ' ORDER BY attnum) FROM pg_attribute
                    WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
                 FROM pg_class c WHERE relnamespace = 'queen'::regnamespace AND relkind = '{kind}' ORDER BY relname"""):
             if name in DIAGNOSTIC_VIEWS:
                 diagnostic.append(f"- `{name}`: {marked(comment)}")
             elif comment and columns:  # the others are internal
-                columns = ", ".join(notation(shortened(c)) if " " in c else c for c in columns.split(", "))
                 out.append(f"### {name}\n`{columns}`\n\n{marked(comment)}\n")
     return "\n".join([*out, "## Diagnostic views\n", *diagnostic, ""])
 

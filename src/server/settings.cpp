@@ -227,18 +227,16 @@ static void
 define_hotlist_settings()
 {
 	define_bool("queen.hotlist", &setting_hotlist, PGC_SUSET,
-				"Enables the hot-list, which remembers the partitions that have work.",
-				"If off, pops read the tables. They return the same messages.");
+				"Enables the hot-list, which remembers the partitions that have work.", nullptr);
 	define_int("queen.hotlist_idle_sweep_interval", &setting_hotlist_idle_sweep_interval, 0, INT_MAX / 1000, PGC_SIGHUP,
-			   GUC_UNIT_S, "Sets the time after which the hot-list forgets consumer groups that do not pop.",
-			   "0 keeps them until there is no room for others.");
-	define_int(
-		"queen.hotlist_reseed_interval", &setting_hotlist_reseed_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
-		"Sets the interval between checks of the hot-list against the tables.",
-		"The interval is lengthened if necessary, so that these take at most a hundredth of a core. 0 disables them.");
-	DefineCustomStringVariable(
-		"queen.hotlist_trace", "Logs what the hot-list does for queues whose names begin with this.",
-		"An empty string disables it.", &hotlist_trace_text, "", PGC_SUSET, 0, nullptr, nullptr, nullptr);
+			   GUC_UNIT_S, "Sets the time after which the hot-list forgets idle consumer groups.",
+			   "0 keeps them while there is room.");
+	define_int("queen.hotlist_reseed_interval", &setting_hotlist_reseed_interval, 0, INT_MAX / 1000, PGC_SIGHUP,
+			   GUC_UNIT_S, "Sets the interval between checks of the hot-list against the tables.",
+			   "They take at most 1% of a core. 0 disables them.");
+	DefineCustomStringVariable("queen.hotlist_trace",
+							   "Logs what the hot-list does for queues whose names begin with this.", nullptr,
+							   &hotlist_trace_text, "", PGC_SUSET, 0, nullptr, nullptr, nullptr);
 	define_int("queen.hotlist_window_batch", &setting_hotlist_window_batch, 1, 1000000, at_start(), 0,
 			   "Sets the default of the queue option window_batch.", nullptr);
 	define_bool("queen.log_hotlist", &setting_log_hotlist, PGC_SIGHUP,
@@ -259,88 +257,76 @@ settings_init()
 	/* set in the postmaster, inherited by every process */
 	preloaded = process_shared_preload_libraries_in_progress;
 	define_bool("queen.auto_create", &setting_auto_create, PGC_USERSET,
-				"Creates queues when the first message is pushed.", "If off, a push to an unknown queue is an error.");
-	define_int(
-		"queen.collect_interval", &setting_collect_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
-		"Sets the interval between collections of queue statistics.",
-		"The interval is lengthened if necessary, so that they take at most a tenth of a core. 0 disables them.");
+				"Creates a missing queue when it is first used.", "If off, that is an error.");
+	define_int("queen.collect_interval", &setting_collect_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
+			   "Sets the interval between collections of queue statistics.",
+			   "They take at most 10% of a core. 0 disables them.");
 	DefineCustomStringVariable("queen.databases", "Lists the databases that get background workers.",
-							   "An empty list means all databases that have the extension.", &databases_text, "",
-							   PGC_SIGHUP, GUC_LIST_INPUT, check_databases, nullptr, nullptr);
+							   "Empty means all that have the extension.", &databases_text, "", PGC_SIGHUP,
+							   GUC_LIST_INPUT, check_databases, nullptr, nullptr);
 	define_int("queen.failing_after", &setting_failing_after, 0, INT_MAX / 1000, PGC_USERSET, GUC_UNIT_S,
-			   "Sets how long most attempts of a job type must have failed before that is a problem.",
-			   "Jobs that are only postponed get three times as long. It applies to the session that looks.");
-	define_int(
-		"queen.flush_timeout", &setting_flush_timeout, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS,
-		"Sets the maximum time that a commit with pushes waits for a lock.",
-		"statement_timeout does not apply to commits. Elsewhere, a shorter lock_timeout applies. 0 disables the timeout.");
+			   "Sets how long a job type must have failed before this session sees a problem.",
+			   "Postponed jobs get three times as long.");
+	define_int("queen.flush_timeout", &setting_flush_timeout, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS,
+			   "Sets how long a commit with pushes, and some calls, wait for a lock.",
+			   "In calls, a shorter lock_timeout applies. 0 means no limit.");
 	define_int("queen.history_days", &setting_history_days, 0, max_history_days, PGC_SIGHUP, 0,
-			   "Sets for how many days the history of queues, groups and job types is kept.",
-			   "0 turns it off, and deletes it.");
+			   "Sets how many days of statistics are kept.", "0 deletes them all.");
 	define_hotlist_settings();
 	sizes_init(at_start());
 	define_int("queen.maintain_interval", &setting_maintain_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
 			   "Sets the interval between clean-ups by background workers.",
 			   "0 disables them; then call queen.maintain().");
 	define_int("queen.max_databases", &setting_max_databases, 1, 1000000, at_start(), 0,
-			   "Sets the maximum number of databases that background workers serve.",
-			   "Each takes about 350 bytes of shared memory. Databases without the extension do not count.");
+			   "Sets the maximum number of databases that background workers serve.", "Each takes about 350 bytes.");
 	define_int("queen.max_workers", &setting_max_workers, -1, INT_MAX, PGC_SIGHUP, 0,
 			   "Sets the maximum number of background processes, the launcher included.",
 			   "-1 means half of max_worker_processes, and one more while long calls of handlers hold up short ones. "
 			   "The minimum is 2.",
 			   check_max_workers);
-	define_bool("queen.handlers", &setting_handlers, PGC_SIGHUP, "Enables running handlers in background processes.",
-				"If off, their messages wait. queen.run_handlers() runs them by hand.");
+	define_bool("queen.handlers", &setting_handlers, PGC_SIGHUP, "Runs SQL handlers in the background.",
+				"Turning it off rolls back running calls.");
 	define_int("queen.max_handler_workers", &setting_max_handler_workers, -1, INT_MAX, PGC_SIGHUP, 0,
 			   "Sets the maximum number of background processes that run handlers.",
 			   "They count toward queen.max_workers, and leave a third of those. -1 means no further limit.");
 	define_int("queen.max_handler_timeout", &setting_max_handler_timeout, 1, 7 * SECS_PER_DAY, PGC_SUSET, GUC_UNIT_S,
-			   "Sets the longest time that a call of a handler may take.", "Can be set for roles.");
+			   "Sets the longest timeout of a SQL handler.", nullptr);
 	define_int("queen.sleep_after", &setting_sleep_after, -1, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
 			   "Sets how long an idle database keeps its background processes.",
 			   "-1 means until another database needs them.");
 	define_int("queen.max_groups", &setting_max_groups, 0, INT_MAX, PGC_SUSET, 0,
-			   "Sets the maximum number of consumer groups of a queue.", "0 means no limit. Can be set for roles.");
+			   "Sets the maximum number of consumer groups of a queue.", "0 means no limit.");
 	define_int("queen.max_new_partitions", &setting_max_new_partitions, 0, INT_MAX, PGC_SUSET, 0,
 			   "Sets the maximum number of partitions that a tenant creates per hour.",
-			   "0 means no limit. Applies only if queen is preloaded.");
+			   "It needs preloading. 0 means no limit.");
 	define_int("queen.max_queues", &setting_max_queues, 0, INT_MAX, PGC_SUSET, 0,
-			   "Sets the maximum number of queues of a tenant.", "0 means no limit. Can be set for roles.");
+			   "Sets the maximum number of queues of a tenant.", "0 means no limit.");
 	define_int("queen.partition_expiry", &setting_partition_expiry, 0, INT_MAX, PGC_SUSET, GUC_UNIT_S,
-			   "Sets the time after which empty partitions are deleted.",
-			   "0 keeps them. The next push to a deleted partition creates it again.");
+			   "Sets the time after which empty partitions are deleted.", "0 keeps them.");
 	define_int("queen.node", &setting_node, -1, PG_UINT8_MAX, PGC_SUSET, 0,
-			   "Sets the number of this node in a cluster of several servers.",
-			   "Leases and receipts carry it. -1 means that this is not a node.");
+			   "Sets the number of this node in a cluster.", "-1 means none.");
 	define_int("queen.overdue_limit", &setting_overdue_limit, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_S,
-			   "Sets how late a timer may be delivered; later ones are dropped.",
-			   "Useful in copies of a database. 0 means no limit.");
+			   "Sets how late a timer may be delivered; later ones are dropped.", "0 means no limit.");
 	define_int("queen.push_buffer_size", &setting_push_buffer_size, 64, MAX_KILOBYTES, PGC_USERSET, GUC_UNIT_KB,
-			   "Sets the memory for messages that a transaction has pushed.",
-			   "More messages wait for the commit in a temporary file.");
-	define_bool("queen.require_tenant", &setting_require_tenant, PGC_SUSET, "Requires queen.tenant to be set.",
-				"If on, calls of sessions without a tenant are errors.");
-	DefineCustomStringVariable("queen.tenant", "Sets the tenant whose queues the session uses, a UUID.",
-							   "A superuser sets it for a role with ALTER ROLE ... SET.", &tenant_text, "", PGC_SUSET,
-							   0, check_tenant, assign_tenant, nullptr);
+			   "Sets the memory for messages that a transaction has pushed.", "The rest goes to a temporary file.");
+	define_bool("queen.require_tenant", &setting_require_tenant, PGC_SUSET, "Refuses calls unless queen.tenant is set.",
+				nullptr);
+	DefineCustomStringVariable("queen.tenant", "Sets the tenant whose queues the session uses, a UUID.", nullptr,
+							   &tenant_text, "", PGC_SUSET, 0, check_tenant, assign_tenant, nullptr);
 	define_int("queen.timer_batch", &setting_timer_batch, 1, 10000, PGC_SIGHUP, 0,
 			   "Sets the number of timers that are delivered in one transaction.", nullptr);
-	define_bool("queen.timers", &setting_timers, PGC_SIGHUP, "Enables the delivery of timers by background workers.",
-				"If off, timers wait. queen.fire_timers() delivers them by hand.");
-	DefineCustomStringVariable(
-		"queen.traceparent", "Sets the header traceparent of pushed messages.",
-		"Names the operation that pushes, as in W3C Trace Context. An empty or invalid value sets none.",
-		&traceparent_text, "", PGC_USERSET, 0, check_traceparent, nullptr, nullptr);
-	DefineCustomStringVariable("queen.tracestate", "Sets the header tracestate of pushed messages.",
-							   "It goes only with queen.traceparent. An empty or invalid value sets none.",
-							   &tracestate_text, "", PGC_USERSET, 0, check_tracestate, nullptr, nullptr);
+	define_bool("queen.timers", &setting_timers, PGC_SIGHUP, "Fires timers in the background.",
+				"If off, they wait for queen.fire_timers().");
+	DefineCustomStringVariable("queen.traceparent", "Sets the W3C header traceparent of sent messages.",
+							   "An invalid value sets none.", &traceparent_text, "", PGC_USERSET, 0, check_traceparent,
+							   nullptr, nullptr);
+	DefineCustomStringVariable("queen.tracestate", "Sets the header tracestate that goes with queen.traceparent.",
+							   nullptr, &tracestate_text, "", PGC_USERSET, 0, check_tracestate, nullptr, nullptr);
 	define_int("queen.wait_poll_interval", &setting_wait_poll_interval, 100, 3600 * 1000, PGC_SUSET, GUC_UNIT_MS,
 			   "Sets the maximum polling interval of waiting consumers.",
-			   "If queen is preloaded, pushes wake the consumers, and polling is only a safeguard.");
+			   "With preloading, polling is only a safeguard.");
 	define_int("queen.wake_interval", &setting_wake_interval, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS,
-			   "Sets the minimum delay between two wakeups of consumers.",
-			   "The delay ends early once all woken consumers have checked for messages. 0 disables this limit.");
+			   "Sets the delay before more consumers are woken, while those woken have not looked yet.", nullptr);
 	if (!is_uuid)
 		early_tenant = EarlyTenant::no_uuid;
 	else if (is_early && !early_accepted)

@@ -48,8 +48,8 @@ constexpr SizeSetting sizes[] = {
 	 .most = Min(MAX_KILOBYTES, 64 * gigabyte),
 	 .small = 8 * megabyte,
 	 .large = 128 * megabyte,
-	 .summary = "Sets the amount of shared memory for the dedup keys of log queues.",
-	 .detail = "Keys that do not fit cost more time and WAL. 0 disables it. -1 means 8 to 128 MB, by shared_buffers."},
+	 .summary = "Sets the shared memory for the dedup keys of log queues.",
+	 .detail = "0 disables it. -1 means 8 to 128 MB, by shared_buffers."},
 	{.name = "queen.hotlist_size",
 	 .variable = &setting_hotlist_size,
 	 .unit = GUC_UNIT_KB,
@@ -58,8 +58,8 @@ constexpr SizeSetting sizes[] = {
 	 .allows_zero = true,
 	 .small = 8 * megabyte,
 	 .large = 64 * megabyte,
-	 .summary = "Sets the memory of the hot-list, shared by all databases.",
-	 .detail = "0 disables the hot-list. -1 means 8 to 64 MB, by shared_buffers."},
+	 .summary = "Sets the shared memory of the hot-list.",
+	 .detail = "0 disables it. -1 means 8 to 64 MB, by shared_buffers."},
 	{.name = "queen.limits_size",
 	 .variable = &setting_limits_size,
 	 .unit = GUC_UNIT_KB,
@@ -67,7 +67,7 @@ constexpr SizeSetting sizes[] = {
 	 .most = Min(MAX_KILOBYTES, 64 * gigabyte),
 	 .small = 6 * megabyte,
 	 .large = 32 * megabyte,
-	 .summary = "Sets the amount of shared memory for queue limits and key scheduling.",
+	 .summary = "Sets the shared memory for queue limits and key scheduling.",
 	 .detail = "-1 means 6 to 32 MB, by shared_buffers."},
 	{.name = "queen.partition_cache_size",
 	 .variable = &setting_partition_cache_size,
@@ -76,8 +76,8 @@ constexpr SizeSetting sizes[] = {
 	 .most = MAX_KILOBYTES,
 	 .small = 4 * megabyte,
 	 .large = 64 * megabyte,
-	 .summary = "Sets the amount of shared memory in which pushes find partitions and their ends.",
-	 .detail = "A partition takes 66 bytes. Pushes to partitions that do not fit are slower. -1 means 4 to 64 MB, by "
+	 .summary = "Sets the shared memory in which pushes find partitions.",
+	 .detail = "Each takes 66 bytes. -1 means 4 to 64 MB, by "
 			   "shared_buffers."},
 	{.name = "queen.state_consumers",
 	 .variable = &setting_state_consumers,
@@ -85,9 +85,9 @@ constexpr SizeSetting sizes[] = {
 	 .small = 10000,
 	 .large = 100000,
 	 .grows = true,
-	 .summary = "Sets the number of rows of pg_stat_queen_consumers, of all databases, beyond 16 for each session.",
-	 .detail = "A session has one for each queue or group that it consumes from. Each takes about 150 bytes. -1 means "
-			   "100000, of which a small server allocates most only when needed."},
+	 .summary = "Sets the number of rows of pg_stat_queen_consumers beyond 16 for each session.",
+	 .detail = "Each takes about 150 bytes. -1 means "
+			   "100000."},
 	{.name = "queen.state_groups",
 	 .variable = &setting_state_groups,
 	 .least = 64,
@@ -95,16 +95,16 @@ constexpr SizeSetting sizes[] = {
 	 .small = 1000,
 	 .large = 10000,
 	 .grows = true,
-	 .summary = "Sets the number of consumer groups with statistics, of all databases.",
-	 .detail = "Each takes about 900 bytes. -1 means 10000, of which a small server allocates most only when needed."},
+	 .summary = "Sets the number of consumer groups with statistics.",
+	 .detail = "Each takes about 900 bytes. -1 means 10000."},
 	{.name = "queen.state_job_types",
 	 .variable = &setting_state_job_types,
 	 .least = 64,
 	 .most = 1000000,
 	 .small = 1500,
 	 .large = 15000,
-	 .summary = "Sets the number of rows of pg_stat_queen_job_types, of all databases.",
-	 .detail = "One queue gets at most two thirds of them. Each takes about 2,600 bytes. -1 means 1500 to 15000, by "
+	 .summary = "Sets the number of rows of pg_stat_queen_job_types.",
+	 .detail = "One queue gets at most two thirds. Each takes about 2,600 bytes. -1 means 1500 to 15000, by "
 			   "shared_buffers."},
 	{.name = "queen.state_queues",
 	 .variable = &setting_state_queues,
@@ -113,9 +113,8 @@ constexpr SizeSetting sizes[] = {
 	 .small = 1000,
 	 .large = 10000,
 	 .grows = true,
-	 .summary = "Sets the number of queues with statistics, of all databases.",
-	 .detail =
-		 "Each takes about 1,700 bytes. -1 means 10000, of which a small server allocates most only when needed."},
+	 .summary = "Sets the number of queues with statistics.",
+	 .detail = "Each takes about 1,700 bytes. -1 means 10000."},
 };
 
 /* Fixed at the start: a reload checks values that it does not apply, and a crash lays out the memory again. */
