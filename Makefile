@@ -213,7 +213,7 @@ single_sources := module.cpp $(shared_sources) $(patsubst $(here)/src/%,%,$(wild
 united := $(if $(filter-out 0,$(UNITY)),$(filter-out $(single_sources),$(sources)))
 unities := $(patsubst %/,build/obj/%.unity.cpp,$(sort $(dir $(united))))
 OBJS = $(unities:.cpp=.o) $(patsubst %.cpp,build/obj/%.o,$(filter-out $(united),$(sources)))
-SHLIB_LINK += -lzstd
+SHLIB_LINK += -lzstd -llz4
 
 REGRESS = $(basename $(notdir $(sort $(wildcard $(here)/test/sql/*.sql))))
 REGRESS_OPTS = --inputdir=$(here)/test --outputdir=build/installcheck

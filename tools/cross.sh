@@ -34,7 +34,7 @@ get_server() {
 	local DEBIAN_ARCH=arm64
 	{
 		unpack_from "${suite_of[$1]}" "$new" '^z?lib' "postgresql-$1" "postgresql-client-$1" &&
-			unpack_from "${suite_of[$1]}" "$new" '^$' "postgresql-server-dev-$1" libpq-dev libzstd-dev libxxhash-dev
+			unpack_from "${suite_of[$1]}" "$new" '^$' "postgresql-server-dev-$1" libpq-dev libzstd-dev liblz4-dev libxxhash-dev
 	} >"$work/log" 2>&1 || { tail "$work/log" && rm -rf "$new" && return 1; }
 	[ -e "$new/lib" ] || ln -s usr/lib "$new/lib"
 	for program in postgres initdb pg_config; do
@@ -77,7 +77,7 @@ make_sdk() {
 	zig=$(tools/need_conda.sh zig) || return
 	lib=${zig%/bin}/lib/zig
 	mkdir -p "$sdk"/{include,lib}
-	cp -a "$root"/usr/include/{zstd*.h,xxhash.h,postgresql/*.h,"postgresql/$1/server"} "$sdk/include"
+	cp -a "$root"/usr/include/{zstd*.h,lz4.h,xxhash.h,postgresql/*.h,"postgresql/$1/server"} "$sdk/include"
 	cp -p "$sdk"/include/server/{port/darwin.h,pg_config_os.h}
 	sed -i -E '/define (ENABLE_NLS|ENABLE_GSS|USE_OPENSSL|USE_ICU|USE_LIBURING|HAVE_POSIX_FA[A-Z]*|HAVE_SYNC_FILE_RANGE|HAVE_SYNCFS) /d
 		s/(HAVE_DECL_STRL(CAT|CPY)) 0/\1 1/; s/(PG_[CX_]*PRINTF_ATTRIBUTE) gnu_printf/\1 printf/' "$sdk/include/server/pg_config.h"
@@ -94,7 +94,8 @@ make_sdk() {
 	"$sdk/c++" -std=c++20 -fno-exceptions -D_LIBCPP_BUILDING_LIBRARY "$lib/libcxx/src/algorithm.cpp" -dynamiclib -o "$sdk/lib/libc++.dylib" &&
 		stub "$root/usr/lib/postgresql/$1/bin/postgres.arm64" -o "$sdk/postgres" &&
 		stub "$root/usr/lib/aarch64-linux-gnu/libpq.so" -dynamiclib -o "$sdk/lib/libpq.dylib" &&
-		stub "$root/usr/lib/aarch64-linux-gnu/libzstd.so" -dynamiclib -o "$sdk/lib/libzstd.dylib"
+		stub "$root/usr/lib/aarch64-linux-gnu/libzstd.so" -dynamiclib -o "$sdk/lib/libzstd.dylib" &&
+		stub "$root/usr/lib/aarch64-linux-gnu/liblz4.so" -dynamiclib -o "$sdk/lib/liblz4.dylib"
 }
 
 # macos VERSION: this machine's PGXS, with the variables that it has on a Mac

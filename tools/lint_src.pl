@@ -60,7 +60,7 @@ my @banned = (
 	[ qr/\bstd::v?s?n?printf\b/, 'printf and its kin are macros of the server' ],
 	[ qr/\belog\s*\(\s*(?:ERROR|FATAL|PANIC)\b/, 'ereport with an errcode' ],
 );
-my $standard = qr/^(?:[a-z_0-9]+|zstd\.h|zstd_errors\.h|xxhash\.h)$/;
+my $standard = qr/^(?:[a-z_0-9]+|lz4\.h|zstd\.h|zstd_errors\.h|xxhash\.h)$/;
 
 my $wall = qr{^src/server/(?:pg|compat)\.h$}; # compat.h is a part of pg.h
 my (@callback_files, %defined_in);

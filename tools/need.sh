@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # need.sh SET…: sees to it that what the named sets need works, and installs the Debian packages of what doesn't.
 #
-#   build        compiler, server, its headers, libzstd, xxhash, libpq
+#   build        compiler, server, its headers, libzstd, liblz4, xxhash, libpq
 #   cli          compiler and the libraries of the program, and the programs with which it reads files
 #   npm, browser Node and npm; those and Chromium
 #   test         build + cli + Google Test, TAP, the sources of locales, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack, pg_cron and pgaudit where Debian has them
@@ -36,7 +36,7 @@
 usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|site|examples|python|celery|gem|go|bench-core|server-sources|versions|cross|release|lintian|promtool|network …"
 [ $# -gt 0 ] || die "$usage"
 
-build=(make compiler server client headers zstd xxhash libpq)
+build=(make compiler server client headers zstd lz4 xxhash libpq)
 cli=(make compiler pkg-config libpq-pc curl ssl simdjson microhttpd smartcols fmt csv kainjow-mustache xxhash rapidjson bzip2 xz-utils zstd-program openpyxl)
 test=("${cli[@]}" gtest tap locales psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron pgaudit)
 sanitizers=(gtest clang)

@@ -2,7 +2,7 @@
  * segment.h: the format in which the log stores messages, and its codec.
  *
  * A segment is the blob of one row of queen.log_segments: up to 1,000 messages (frames) with consecutive offsets. The
- * frames are cut into blocks of about 64 KB, each compressed on its own (zstd, when that pays) and checksummed (XXH3),
+ * frames are cut into blocks of about 64 KB, each compressed on its own (zstd or LZ4, when that pays) and checksummed (XXH3),
  * so many small frames compress together while a reader that wants the last frame decompresses one block, not all.
  * README.md has the layout byte by byte.
  *
@@ -84,7 +84,8 @@ std::size_t segment_encode_bound(std::span<const Frame> frames) noexcept; /* of 
 
 /*
  * Encode frames (1 … segment_max_frames) into out.
- *   level: 0 stores, zstd_level_min … zstd_level_max compresses each block and keeps the result only where that pays
+ *   level: 0 stores, zstd_level_min … zstd_level_max compresses each block and keeps the result only where that pays.
+ *          Only zstd_level_default uses LZ4
  *   out:   at least segment_encode_bound(frames), even if the result is smaller
  *   size:  receives the length of the result
  * Returns ok, too_large (a frame, the count or segment_max_raw exceeded; no frame at all is bad_format) or no_space.

@@ -4,6 +4,8 @@
 #include "core/segment_format.h"
 #include "core/uuid7.h"
 
+#include <algorithm>
+#include <lz4.h>
 #include <zstd.h>
 
 namespace queen::core
@@ -44,11 +46,11 @@ constexpr std::size_t short_frame_max = 512;
 constexpr int short_hash_log = 11;
 
 /*
- * For a few short messages, building Huffman tables takes most of the time, and every consumer group builds them again.
- * zstd's negative levels do without them.
+ * For a few short messages, zstd spends most of its time on building tables, and every consumer group builds them again.
+ * LZ4 needs none. Its result must be small enough for PostgreSQL to keep it in the row, or zstd gets its turn.
  */
-constexpr std::size_t small_batch_max = 2048;
-constexpr int small_batch_level = -1;
+constexpr std::size_t small_batch_max = 3072;
+constexpr std::size_t lz4_stored_max = 1900;
 
 /* The window covers an ordinary block, so that a huge block needs no extra memory. */
 constexpr int window_log = 16;
@@ -212,14 +214,6 @@ hash_log_for(int level, const Plan &plan, std::size_t frames) noexcept
 	return level <= fast_level_max ? fast_hash_log : 0;
 }
 
-int
-zstd_level_for(int level, const Plan &plan, std::size_t frames) noexcept
-{
-	if (level == zstd_level_default && frames > 1 && plan.raw_total <= small_batch_max)
-		return small_batch_level;
-	return level < zstd_level_max ? level : zstd_level_max;
-}
-
 /* The caller's compressor, set up for a level; null when there is none. */
 ZSTD_CCtx *
 set_up_compressor(Compressor *compressor, int level, int hash_log) noexcept
@@ -247,16 +241,26 @@ set_up_compressor(Compressor *compressor, int level, int hash_log) noexcept
 }
 
 /*
- * Compress a block into `to`, which has room for the raw bytes. Returns 0 if that saves too little, in which case zstd
- * runs out of space. Other zstd errors also return 0, since storing the block uncompressed is always safe.
+ * Compress a block into `to`, which has room for the raw bytes. These return 0 if that saves too little, in which case the
+ * library runs out of space. Other errors also return 0, since storing the block uncompressed is always safe.
  */
 std::size_t
-compress_block(ZSTD_CCtx *zstd, ByteView raw, std::uint8_t *to) noexcept
+compress_zstd(ZSTD_CCtx *zstd, ByteView raw, std::uint8_t *to) noexcept
 {
 	const std::size_t most = raw.size() - raw.size() / compress_min_gain;
 	const std::size_t length = ZSTD_compress2(zstd, to, most, raw.data(), raw.size());
 
 	return ZSTD_isError(length) ? 0 : length;
+}
+
+std::size_t
+compress_lz4(ByteView raw, std::uint8_t *to) noexcept
+{
+	const std::size_t most = std::min(raw.size() - raw.size() / compress_min_gain, lz4_stored_max);
+
+	return static_cast<std::size_t>(LZ4_compress_default(reinterpret_cast<const char *>(raw.data()),
+														 reinterpret_cast<char *>(to), static_cast<int>(raw.size()),
+														 static_cast<int>(most)));
 }
 
 } // namespace
@@ -311,16 +315,8 @@ segment_encode(std::span<const Frame> frames, int level, EncodeMemory memory, By
 	if (memory.raw.size() < plan.raw_largest || out.size() < used + plan.raw_total)
 		return Status::no_space;
 
-	/* skip setting up zstd if no block is large enough */
+	const bool is_small_batch = level == zstd_level_default && frames.size() > 1 && plan.raw_total <= small_batch_max;
 	ZSTD_CCtx *zstd = nullptr;
-	if (level > 0 && plan.raw_largest >= compress_min(frames.size()))
-	{
-		zstd = set_up_compressor(memory.compressor, zstd_level_for(level, plan, frames.size()),
-								 hash_log_for(level, plan, frames.size()));
-		if (zstd == nullptr)
-			return Status::no_space;
-	}
-
 	std::uint8_t *const base = out.data();
 	std::size_t done = 0;
 	for (std::size_t block = 0; block < plan.blocks; block++)
@@ -333,10 +329,18 @@ segment_encode(std::span<const Frame> frames, int level, EncodeMemory memory, By
 		done += cut.frames;
 
 		const ByteView raw(memory.raw.data(), end);
-		std::size_t stored = 0;
-		Codec codec = Codec::zstd;
-		if (zstd != nullptr && raw.size() >= compress_min(cut.frames))
-			stored = compress_block(zstd, raw, base + used);
+		const bool compresses = level > 0 && raw.size() >= compress_min(cut.frames);
+		std::size_t stored = compresses && is_small_batch ? compress_lz4(raw, base + used) : 0;
+		Codec codec = stored > 0 ? Codec::lz4 : Codec::zstd;
+		if (compresses && stored == 0 && (!is_small_batch || raw.size() > lz4_stored_max))
+		{
+			if (zstd == nullptr)
+				zstd = set_up_compressor(memory.compressor, std::min(level, zstd_level_max),
+										 hash_log_for(level, plan, frames.size()));
+			if (zstd == nullptr)
+				return Status::no_space;
+			stored = compress_zstd(zstd, raw, base + used);
+		}
 		if (stored == 0)
 		{
 			store_bytes(base + used, raw);

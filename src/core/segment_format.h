@@ -35,13 +35,14 @@ inline constexpr std::size_t header_blocks = 8;
 inline constexpr std::size_t entry_size = 19;
 inline constexpr std::size_t sum_size = 8;
 
-/* zstd's best possible ratio: 128 KB from a run-length block of 4 bytes */
+/* zstd's best possible ratio: 128 KB from a run-length block of 4 bytes. LZ4's is lower. */
 inline constexpr std::uint64_t zstd_max_ratio = (std::uint64_t{128} << 10) / 4;
 
 enum class Codec : std::uint8_t
 {
 	stored = 0,
 	zstd = 1,
+	lz4 = 2,
 };
 
 /* Flags of a frame */

@@ -4,6 +4,7 @@
 #include "core/segment_format.h"
 #include "core/uuid7.h"
 
+#include <lz4.h>
 #include <zstd.h>
 
 namespace queen::core
@@ -25,9 +26,23 @@ entry_valid(const BlockEntry &entry) noexcept
 		case Codec::stored:
 			return entry.stored_length == entry.raw_length;
 		case Codec::zstd:
+		case Codec::lz4:
 			return entry.stored_length < entry.raw_length && entry.raw_length <= entry.stored_length * zstd_max_ratio;
 	}
 	return false;
+}
+
+/* Returns true if the block has the raw length of its entry. */
+bool
+decompress(Decompressor *decompressor, const BlockEntry &entry, const std::uint8_t *stored, std::uint8_t *to) noexcept
+{
+	const int raw_length = static_cast<int>(entry.raw_length);
+
+	if (entry.codec == Codec::lz4)
+		return LZ4_decompress_safe(reinterpret_cast<const char *>(stored), reinterpret_cast<char *>(to),
+								   static_cast<int>(entry.stored_length), raw_length) == raw_length;
+	return ZSTD_decompressDCtx(reinterpret_cast<ZSTD_DCtx *>(decompressor), to, entry.raw_length, stored,
+							   entry.stored_length) == entry.raw_length;
 }
 
 /*
@@ -153,7 +168,7 @@ SegmentReader::open(ByteView blob, SegmentInfo &info) noexcept
 		frames_seen += entry.frames;
 		raw_total += entry.raw_length;
 		length += entry.stored_length;
-		if (entry.codec == Codec::zstd && scratch_size < entry.raw_length)
+		if (entry.codec != Codec::stored && scratch_size < entry.raw_length)
 			scratch_size = entry.raw_length;
 	}
 	if (frames_seen != frames || raw_total > segment_max_raw || length < blob.size())
@@ -295,10 +310,7 @@ SegmentReader::load_block() noexcept
 	{
 		if (scratch_.size() < entry.raw_length || decompressor_ == nullptr)
 			return fail(Status::no_space);
-
-		auto *zstd = reinterpret_cast<ZSTD_DCtx *>(decompressor_);
-		if (ZSTD_decompressDCtx(zstd, scratch_.data(), entry.raw_length, stored, entry.stored_length) !=
-			entry.raw_length)
+		if (!decompress(decompressor_, entry, stored, scratch_.data()))
 			return fail(Status::bad_format);
 		block_ = ByteView(scratch_.data(), entry.raw_length);
 	}

@@ -78,7 +78,7 @@ main(int argc, char **argv)
 	} kinds[] = {
 		{"one_empty", 1, 0, 0},			 {"one_small", 1, 40, 3},	   {"few_stored", 5, 12, 0},
 		{"few_zstd", 20, 100, 3},		 {"blocks_zstd", 30, 9000, 3}, {"huge_frame", 2, 300'000, 1},
-		{"many_tiny_stored", 300, 1, 0}, {"full_zstd", 1000, 70, 1},
+		{"many_tiny_stored", 300, 1, 0}, {"full_zstd", 1000, 70, 1},   {"few_lz4", 8, 200, 1},
 	};
 	for (const auto &kind : kinds)
 	{

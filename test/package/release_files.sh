@@ -13,7 +13,7 @@ runs_on_glibc() {
 	echo "needs $newest"
 	[ -n "$newest" ] && printf '%s\n' "$newest" "$1" | sort -VC
 }
-has_own_zstd() { nm "$1" | grep -q ' t ZSTD_decompress' && ! nm -D "$1" | grep ' [^w] ZSTD'; } # the weak ones are hooks for tracers
+has_own() { nm "$1" | grep -q " t $2_decompress" && ! nm -D "$1" | grep " [^w] $2"; } # the weak ones are hooks for tracers
 has_scripts() {
 	local version release
 	version=$(sed -nE "s/^default_version = '(.*)'/\1/p" "$top/queen.control")
@@ -50,9 +50,10 @@ for deb in postgresql-*-queen_*.deb; do
 	check "$major: and the same scripts" same share "usr/share/postgresql/$major" "usr/pgsql-$major/share"
 	check "$major: among them the update from each release" has_scripts "$work/tar/share/extension"
 	check "$major: no symbol is beyond glibc 2.28" runs_on_glibc 2.28 "$work"/tar/lib/queen{,_cluster}.so
-	check "$major: zstd is linked in, and hidden" has_own_zstd "$work/tar/lib/queen.so"
+	check "$major: zstd is linked in, and hidden" has_own "$work/tar/lib/queen.so" ZSTD
+	check "$major: so is LZ4" has_own "$work/tar/lib/queen.so" LZ4
 	check "$major: they have the same licenses" same licenses "usr/share/doc/"{"postgresql-$major-queen","queen_$major"}/licenses
-	check "$major: ... of all that is linked in" has_licenses licenses queen_"$major"-*.rpm zstd xxHash
+	check "$major: ... of all that is linked in" has_licenses licenses queen_"$major"-*.rpm zstd LZ4 xxHash
 	check "$major: the .rpm asks for nothing of Debian's" requires_plain_libraries queen_"$major"-*.rpm
 done
 check "the program's archive, .deb and .rpm unpack" unpack queen-cli-*.tar.gz queen-cli_*.deb queen-cli-*.rpm

@@ -74,7 +74,7 @@ test_upgrade() {
 }
 
 # what the documents want for a build, and a server
-compiler="g++ make libzstd-dev libxxhash-dev libpq-dev sudo postgresql-common &&
+compiler="g++ make libzstd-dev liblz4-dev libxxhash-dev libpq-dev sudo postgresql-common &&
 	v=\$(/usr/share/postgresql-common/supported-versions | tail -n 1) && $install postgresql-\$v postgresql-server-dev-\$v"
 
 test_archive() {

@@ -206,9 +206,16 @@ like(($node->psql('1.4', 'ALTER TABLE prices RENAME id TO key'))[2], qr/too old 
 foreach my $version (@releases)
 {
 	my $session = background($node, database => $version);
+	my $codec = sub {
+		$node->safe_psql($version, q{
+			SELECT FROM queen.push_many('small batch', array_fill(to_json(repeat('text', 50))::text, '{5}'));
+			SELECT get_byte(blob, 20) FROM queen.log_segments ORDER BY created_at DESC LIMIT 1;
+			SELECT FROM queen.drop_queue('small batch')}) =~ s/\s//gr;
+	};
 
 	if ($version eq $releases[-1])
 	{
+		is($codec->(), 1, "$version: until the update, small batches get zstd, which its library can read");
 		is($node->safe_psql($version, q{SELECT state FROM queen.status() WHERE item = 'extension'}), $version, "$version: status() says that the update is due");
 		$session->query_safe(q{SELECT queen.schedule('timed', 'now', '6', delay => '0')});
 		is(wait_until(sub { $node->safe_psql($version, q{SELECT message FROM queen.pop('timed', 'g', auto_ack => true)}) }, 'the timer to fire'),
@@ -233,6 +240,7 @@ foreach my $version (@releases)
 	is(compare_catalogs($fresh, catalog_of($node, $version)), '', "$version: it makes what a new installation has");
 	is($session->query_safe(q{SELECT count(queen.push('other', '1'))}), 1, "$version: an open session goes on");
 	$session->quit;
+	is($codec->(), 2, "$version: small batches get LZ4");
 	check_data($version, $version, "updated from $version");
 
 	$node->safe_psql('postgres', qq{DROP DATABASE "$version"; CREATE DATABASE restored});

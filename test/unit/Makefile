@@ -3,7 +3,7 @@
 #   make -C test/unit check          build and run; also looks at the symbols that the core needs
 #   make -C test/unit check-asan     with AddressSanitizer and UndefinedBehaviorSanitizer
 #   make -C test/unit check-tsan     with ThreadSanitizer
-#   make -C test/unit check-symbols  the core's objects need libzstd and the C library's memory functions and assert, nothing else
+#   make -C test/unit check-symbols  the core's objects need libzstd, liblz4 and the C library's memory functions and assert, nothing else
 #   make -C test/unit fuzz           clang only; runs for SECONDS (30) on a copy of test/fuzz/corpus
 #   make -C test/unit corpus         writes the seeds of test/fuzz/corpus again
 #
@@ -70,13 +70,13 @@ run: build
 	QUEEN_CORPUS=$(root)/test/fuzz/corpus $(dir)/$(program) --gtest_brief=1 --gtest_filter='$(FILTER)'
 
 $(dir)/$(program): $(core_objects) $(test_objects)
-	$(compiler) $(flags_$(kind)) -pthread -o $@ $^ -lgtest -lgtest_main -lzstd
+	$(compiler) $(flags_$(kind)) -pthread -o $@ $^ -lgtest -lgtest_main -lzstd -llz4
 
 $(dir)/fuzzer: $(core_objects) $(fuzz_objects)
-	$(compiler) $(flags_fuzz) -fsanitize=fuzzer -o $@ $^ -lzstd
+	$(compiler) $(flags_fuzz) -fsanitize=fuzzer -o $@ $^ -lzstd -llz4
 
 $(dir)/make_corpus: $(core_objects) $(dir)/fuzz/make_corpus.o
-	$(compiler) $(flags_$(kind)) -o $@ $^ -lzstd
+	$(compiler) $(flags_$(kind)) -o $@ $^ -lzstd -llz4
 
 $(dir)/core/%.o: $(root)/src/core/%.cpp $(root)/test/unit/Makefile
 	@mkdir -p $(@D)
@@ -112,7 +112,7 @@ $(dir)/fuzz/%.o: $(root)/test/fuzz/%.cpp $(root)/test/unit/Makefile
 	$(compiler) $(common) $(flags_$(kind)) -MMD -MP -c -o $@ $<
 
 # What the core may need from others; anything else, libstdc++ first, is an error.
-allowed := _ZNK?5queen4core|ZSTD_|mem(cpy|move|set|cmp|chr)$$|_GLOBAL_OFFSET_TABLE_$$|__stack_chk_fail$$|__assert_fail$$
+allowed := _ZNK?5queen4core|ZSTD_|LZ4_|mem(cpy|move|set|cmp|chr)$$|_GLOBAL_OFFSET_TABLE_$$|__stack_chk_fail$$|__assert_fail$$
 
 symbols: $(core_objects)
 	@$(NM) -u $^ | sed -n 's/^ *U //p' | sort -u | grep -vE '^($(allowed))' >$(dir)/symbols; \

@@ -4,6 +4,7 @@
 // tier: more
 #include <gtest/gtest.h>
 
+#include <lz4.h>
 #include <zstd.h>
 
 #include "core/segment_format.h"
@@ -231,7 +232,11 @@ TEST(SegmentHostile, LengthsInTheDirectory)
 	EXPECT_EQ(one(Codec::zstd, core::block_max_raw, 1000, 2), Status::ok);
 	EXPECT_EQ(one(Codec::zstd, core::block_max_raw + 1, 1000, 2), Status::bad_format);
 
-	for (unsigned codec = 2; codec < 256; codec++)
+	EXPECT_EQ(one(Codec::lz4, 1001, 1000), Status::ok);
+	EXPECT_EQ(one(Codec::lz4, 1000, 1000), Status::bad_format) << "not smaller";
+	EXPECT_EQ(one(Codec::lz4, UINT32_MAX, 1000), Status::bad_format);
+
+	for (unsigned codec = 3; codec < 256; codec++)
 		EXPECT_EQ(one(static_cast<Codec>(codec), 1000, 1000), Status::bad_format);
 }
 
@@ -330,19 +335,25 @@ TEST(SegmentHostile, Successors)
 	EXPECT_EQ(out.size(), 1u);
 }
 
-TEST(SegmentHostile, WhatZstdRefuses)
+static void
+expect_refusals(Codec codec)
 {
 	const Bytes block = frame_bytes(0, {0x80, 0x08});
 	Bytes raw = block;
 	Bytes packed(2000);
 
 	raw.resize(block.size() + 1024);
-	packed.resize(ZSTD_compress(packed.data(), packed.size(), raw.data(), raw.size(), 3));
+	if (codec == Codec::zstd)
+		packed.resize(ZSTD_compress(packed.data(), packed.size(), raw.data(), raw.size(), 3));
+	else
+		packed.resize(static_cast<std::size_t>(LZ4_compress_default(reinterpret_cast<const char *>(raw.data()),
+																	reinterpret_cast<char *>(packed.data()),
+																	static_cast<int>(raw.size()), 2000)));
 	const auto length = static_cast<std::uint32_t>(raw.size());
-	const auto status = [](std::uint32_t raw_length, const Bytes &stored) {
+	const auto status = [codec](std::uint32_t raw_length, const Bytes &stored) {
 		std::vector<OwnedFrame> out;
 
-		return decode(forge(1, {{1, Codec::zstd, raw_length, stored}}), out);
+		return decode(forge(1, {{1, codec, raw_length, stored}}), out);
 	};
 
 	EXPECT_EQ(status(length, packed), Status::end);
@@ -365,6 +376,16 @@ TEST(SegmentHostile, WhatZstdRefuses)
 		const Status got = status(length, flipped);
 		EXPECT_TRUE(got == Status::end || got == Status::bad_format) << bit;
 	}
+}
+
+TEST(SegmentHostile, WhatZstdRefuses)
+{
+	expect_refusals(Codec::zstd);
+}
+
+TEST(SegmentHostile, WhatLz4Refuses)
+{
+	expect_refusals(Codec::lz4);
 }
 
 } // namespace

@@ -152,24 +152,30 @@ TEST(Segment, CompressorsStaySmall)
 }
 
 /* Random bytes of six bits repeat nothing, so only Huffman coding shrinks them. */
-TEST(Segment, SmallBatchesSkipHuffmanCoding)
+TEST(Segment, SmallBatchesGetLz4)
 {
-	const auto codec_of = [](std::size_t count, std::size_t size, int level) {
+	/* only zstd's Huffman coding shrinks the noise, and any codec the zeros after it */
+	const auto codec_of = [](std::size_t count, std::size_t noisy, std::size_t zeros, int level) {
 		std::vector<OwnedFrame> frames(count);
 
 		for (std::size_t i = 0; i < count; i++)
 		{
-			frames[i].payload = noise(size, i);
+			frames[i].payload = noise(noisy, i);
 			for (auto &byte : frames[i].payload)
 				byte &= 63;
+			frames[i].payload.resize(noisy + zeros);
 		}
+		expect_round_trip(frames, level);
 		return entry_of(encode(frames, level), 0).codec;
 	};
 
-	EXPECT_EQ(codec_of(2, 900, 1), core::Codec::stored);
-	EXPECT_EQ(codec_of(2, 900, 2), core::Codec::zstd);
-	EXPECT_EQ(codec_of(3, 900, 1), core::Codec::zstd);
-	EXPECT_EQ(codec_of(1, 1800, 1), core::Codec::zstd);
+	EXPECT_EQ(codec_of(6, 100, 100, 1), core::Codec::lz4);
+	EXPECT_EQ(codec_of(14, 100, 100, 1), core::Codec::lz4);
+	EXPECT_EQ(codec_of(15, 100, 100, 1), core::Codec::zstd) << "no small batch";
+	EXPECT_EQ(codec_of(6, 100, 100, 2), core::Codec::zstd) << "another level";
+	EXPECT_EQ(codec_of(1, 900, 900, 1), core::Codec::zstd) << "a single frame";
+	EXPECT_EQ(codec_of(2, 900, 0, 1), core::Codec::stored) << "it fits into the row anyway";
+	EXPECT_EQ(codec_of(3, 700, 200, 1), core::Codec::zstd) << "LZ4's result would be toasted";
 }
 
 TEST(Segment, OverAMegabyte)

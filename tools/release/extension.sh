@@ -11,7 +11,7 @@ build_extension() {
 	CXX=$cxx mk -s -C "$dir" -f "$TOP/Makefile" install DESTDIR="$dir/files" pkglibdir=/lib datadir=/share \
 		CXXFLAGS="${flags[*]} -fno-strict-aliasing -fwrapv -ffile-prefix-map=$TOP/=" CPPFLAGS="-DNDEBUG -idirafter$kit/include" \
 		LDFLAGS="$link_flags -pthread -Wl,-z,now" rpath= libdir="$kit/lib" includedir="$server/include" includedir_{server,internal}="$server/include/server"
-	add_licenses "$dir/files/licenses" "$kit"/licenses/lib{zstd1,xxhash0}.copyright
+	add_licenses "$dir/files/licenses" "$kit"/licenses/lib{zstd1,lz4-1,xxhash0}.copyright
 
 	for library in "$dir"/files/lib/*.so; do
 		portable "$library" libpq.so.5

@@ -29,7 +29,7 @@ program_tree() {
 	rm -rf "$1"
 	make_program install DESTDIR="$1" PREFIX="$2" "${@:3}"
 	add_licenses "$1$2/share/doc/queen-cli/licenses" "$kit"/licenses/*
-	rm "$1$2/share/doc/queen-cli/licenses/libzstd1.copyright" # only the extension has it
+	rm "$1$2/share/doc/queen-cli/licenses/"lib{zstd1,lz4-1}.copyright # only the extension has them
 }
 
 pack_program() {

@@ -29,11 +29,11 @@ make_libraries() (
 	rm -rf "$kit.new"
 	mkdir -p "$kit.new"/{debian,include,lib,licenses,sources}
 	cd "$kit.new"
-	linked=(libcsv3 libzstd1 libxxhash0 libfmt-dev libkainjow-mustache-dev rapidjson-dev) # debian/copyright and the manual name them
+	linked=(libcsv3 libzstd1 liblz4-1 libxxhash0 libfmt-dev libkainjow-mustache-dev rapidjson-dev) # debian/copyright and the manual name them
 	unpack_from bookworm "$PWD/debian" '^$' "${linked[@]}" lib{csv,curl4-openssl,microhttpd,pq,smartcols,ssl,xxhash}-dev \
 		lib{curl4,microhttpd12,pq5,smartcols1,ssl3} base-files
-	cp -R debian/usr/include/{.,x86_64-linux-gnu/.,postgresql/.} "$conda"/include/zstd*.h include
-	cp debian/usr/lib/*/libcsv.a "$conda/lib/libzstd.a" lib
+	cp -R debian/usr/include/{.,x86_64-linux-gnu/.,postgresql/.} "$conda"/include/{zstd*,lz4}.h include
+	cp debian/usr/lib/*/libcsv.a "$conda"/lib/lib{zstd,lz4}.a lib
 	for library in "${system_libraries[@]}"; do stub "$library"; done
 
 	(cd debian && debian_sources simdjson libcsv)
@@ -58,7 +58,7 @@ prepare_toolchain() {
 	cxx=$conda/bin/x86_64-conda-linux-gnu-g++
 	kit=$CACHE/release-$(cat "${BASH_SOURCE[0]}" "$TOP/tools/pinned/release/conda.txt" | sha256sum | cut -c-12)
 	flags=(-O2 -fPIC -fstack-protector-strong -fstack-clash-protection -D_FORTIFY_SOURCE=2)
-	# --exclude-libs: a server has a zstd of its own, and neither may call the other's functions.
+	# --exclude-libs: a server has a zstd and an LZ4 of its own, and neither may call the other's functions.
 	link_flags="-specs=$kit/specs -L$kit/lib -static-libstdc++ -static-libgcc -Wl,--as-needed,--exclude-libs,ALL,-z,relro"
 	[ -d "$kit" ] || step "libraries to link" make_libraries
 }

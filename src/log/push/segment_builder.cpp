@@ -8,6 +8,7 @@
 #include "queue/event_counts.h"
 #include "server/memory/row_context.h"
 #include "server/settings.h"
+#include "server/tables/relations.h"
 #include "server/transactions/timed_wait.h"
 
 namespace queen
@@ -124,6 +125,9 @@ segment_blob(std::span<const core::Frame> frames, int level)
 	memory.raw = {(uint8 *) MemoryContextAllocHuge(
 					  raw_size > 2 * core::segment_target_raw ? TopTransactionContext : CurrentMemoryContext, raw_size),
 				  raw_size};
+	/* until the update, the server can go back to a version that reads no LZ4 */
+	if (level == core::zstd_level_default && tables_await_update())
+		level++;
 	if (level != 0)
 		memory.compressor = use_compressor();
 	status = core::segment_encode(frames, level, memory, {(uint8 *) VARDATA(blob), bound}, size);
