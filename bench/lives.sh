@@ -64,6 +64,7 @@ redis_version() { redis-cli --version | sed 's/redis-cli/Redis/'; }
 
 python=${PYTHON:-$(interpreter python3)}
 versions="PostgreSQL $(answer "SELECT split_part(current_setting('server_version'), ' ', 1)")"
+has_ruby=${RUBY:-}
 export NODE RUBY=${RUBY:-ruby}
 
 case ${1:-} in
@@ -73,6 +74,7 @@ case ${1:-} in
 		;;
 	interfaces)
 		use_node
+		[ -n "$has_ruby" ] || RUBY=$("$top/tools/need_ruby.sh") # bulk sends need Rails 7.1
 		GO=$("$top/tools/need_go.sh")/go
 		export GO
 		versions+=", $("$python" --version), $(django_version), $(celery_version), $(rails_version), $("$GO" env GOVERSION)"

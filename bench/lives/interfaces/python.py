@@ -14,4 +14,9 @@ def interface(name: str, program: str, features: set[str], queue: str = "q") -> 
 
 INTERFACES = [
     interface("Python", "psycopg", ALL),
+    interface("asyncio", "asyncio", ALL),
+    # Where no session takes part, the cost is Python's.
+    interface("SQLAlchemy", "sqlalchemy", ALL - {"work", "events", "flows", "steps"}),
+    interface("Django", "django", ALL - {"send_many", "events"}, "default"),
+    interface("Celery", "celery", {"send", "send_keyed", "send_many", "send_flow", "work", "insert", "flows"}, "celery"),
 ]

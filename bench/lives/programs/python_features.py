@@ -13,6 +13,7 @@ from typing import Any
 FEATURE, BY_HAND = os.environ["FEATURE"], os.environ["BY_HAND"] == "1"
 ITEMS = json.loads(Path(f"{os.environ['BYTES']}.json").read_text())
 UNIT = {"send_many": 1000, "push_many": 1000, "send_flow": 20, "flows": 20}.get(FEATURE, 1)
+SENDS = FEATURE.startswith(("send", "push"))  # otherwise, sending is not timed, and may share a commit
 HOUR = timedelta(hours=1)
 STEPS, DONE = [f"step {number}" for number in range(1, 6)], {"done": True}
 PARTS = [f"part {number}" for number in range(19)]
@@ -100,9 +101,9 @@ def loop_by_hand(cursor: Any, queue: str, run: Callable[[str, str, Any], object]
         done = [] if FEATURE == "once" else jobs
 
 
-def steps_to_run(cursor: Any, job_id: str, receipt: str) -> list[str]:
-    cursor.execute(LOAD_STEPS, [job_id, receipt])
-    saved = {step["step"] for step in cursor.fetchone()[0]["steps"]}
+def unsaved(loaded: list[Any]) -> list[str]:
+    """The steps that are yet to run, by the rows of LOAD_STEPS."""
+    saved = {step["step"] for step in loaded[0][0]["steps"]}
     return [name for name in STEPS if name not in saved]
 
 

@@ -6,15 +6,15 @@ from typing import Any
 
 import psycopg
 
-from .python_features import (BY_HAND, COMPLETE, DONE, FEATURE, INSERT, POP, SAVE_STEP, STEPS, array, call_by_hand,
-                              call_library, handle, loop_by_hand, serve, steps_to_run)
+from .python_features import (BY_HAND, COMPLETE, DONE, FEATURE, INSERT, LOAD_STEPS, POP, SAVE_STEP, SENDS, STEPS, array,
+                              call_by_hand, call_library, handle, loop_by_hand, serve, unsaved)
 
 queen = import_module("pg_queen")
 sender = psycopg.connect(autocommit=True)
 
 
 def send(firsts: range) -> None:
-    with nullcontext() if FEATURE.startswith(("send", "push")) else sender.transaction():
+    with nullcontext() if SENDS else sender.transaction():
         for first in firsts:
             if BY_HAND:
                 sender.execute(*call_by_hand(first)).fetchall()
@@ -39,10 +39,10 @@ def work_by_hand() -> None:
                 insert(own, message)
                 own.execute(COMPLETE, [job_id, receipt])
         elif FEATURE == "steps":
-            for name in steps_to_run(cursor, job_id, receipt):
+            for name in unsaved(cursor.execute(LOAD_STEPS, [job_id, receipt]).fetchall()):
                 cursor.execute(SAVE_STEP, [job_id, receipt, name, json.dumps(DONE)])
         elif FEATURE == "transactions":
-            for name in steps_to_run(cursor, job_id, receipt):
+            for name in unsaved(cursor.execute(LOAD_STEPS, [job_id, receipt]).fetchall()):
                 with own.transaction():
                     cursor.execute(SAVE_STEP, [job_id, receipt, name, json.dumps(insert(own, message))])
         handle(**message)
