@@ -18,5 +18,6 @@ INTERFACES = [
     # Where no session takes part, the cost is Python's.
     interface("SQLAlchemy", "sqlalchemy", ALL - {"work", "events", "flows", "steps"}),
     interface("Django", "django", ALL - {"send_many", "events"}, "default"),
-    interface("Celery", "celery", {"send", "send_keyed", "send_many", "send_flow", "work", "insert", "flows"}, "celery"),
+    interface("Celery", "celery",
+              {"send", "send_keyed", "send_many", "send_flow", "work", "insert", "flows"}, "celery"),
 ]

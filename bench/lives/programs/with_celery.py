@@ -78,4 +78,8 @@ def work_by_hand() -> None:
             cursor.execute("SELECT queen.write_results(%s::json)", [json.dumps(results)])
 
 
-serve(send, work_by_hand if BY_HAND else lambda: app.worker_main(["--quiet", "worker", "--loglevel=error"]))
+def work() -> None:
+    app.worker_main(["--quiet", "worker", "--loglevel=error"])
+
+
+serve(send, work_by_hand if BY_HAND else work)

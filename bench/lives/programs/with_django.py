@@ -36,8 +36,11 @@ def insert(order: int) -> object:
     return DONE
 
 
-@tasks.task
-@(backend.exactly_once if FEATURE == "once" else lambda function: function)
+def as_task(function: object) -> Any:
+    return tasks.task(backend.exactly_once(function) if FEATURE == "once" else function)
+
+
+@as_task  # type: ignore[misc]
 def task(order: int, items: object) -> None:
     if FEATURE in ("insert", "once"):
         insert(order)
