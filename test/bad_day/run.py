@@ -22,7 +22,7 @@ from database import Database  # noqa: E402
 from fleet import Fleet  # noqa: E402
 from servers import until  # noqa: E402
 from subjects import SHIPPED, SUBJECTS, available  # noqa: E402
-from upgrade import Package, deploy_current, update_extension  # noqa: E402
+from upgrade import Package, check_versions, deploy_current, update_extension  # noqa: E402
 from verdict import judge  # noqa: E402
 from versions import CURRENT, RELEASED  # noqa: E402
 
@@ -74,7 +74,8 @@ class Day:
                 ("the servers restart", lambda: self.without_producers(self.database.restart)),
                 ("ALTER EXTENSION queen UPDATE", lambda: self.each(update_extension)),
                 ("the old workers go on", lambda: None),
-                ("a rolling deployment of the new workers", lambda: self.each(deploy_current))]
+                ("a rolling deployment of the new workers", lambda: self.each(deploy_current)),
+                ("the result is checked", lambda: self.each(check_versions))]
 
     def live(self, events: list[Event], length: int, count: int, seed: str, harmless: bool) -> None:
         witnesses = [jobs.witnesses(count + 10 * n) for n in range(len(events))]

@@ -1,4 +1,5 @@
 """The steps of an upgrade from the last release, as docs/guide/upgrading.md has them."""
+import contextlib
 import os
 import shutil
 import subprocess
@@ -32,14 +33,27 @@ class Package:
 
 
 def update_extension(fleet: Fleet) -> None:
+    import psycopg2.errors  # not at the top, for the same reason as in Trial.connect
+
     def is_old() -> bool:
         return fleet.t.sql("SELECT extversion FROM pg_extension WHERE extname = 'queen'")[0][0] == RELEASED.number
 
+    def update() -> bool:
+        with contextlib.suppress(psycopg2.errors.LockNotAvailable):
+            fleet.t.sql("SET LOCAL lock_timeout = '5s'; ALTER EXTENSION queen UPDATE")
+        return not is_old()
+
     assert is_old()
-    fleet.t.sql("ALTER EXTENSION queen UPDATE")
-    assert not is_old()
+    fleet.t.wait_for("the update gets its locks", update)
 
 
 def deploy_current(fleet: Fleet) -> None:
     fleet.version = CURRENT
     fleet.deploy()
+
+
+def check_versions(fleet: Fleet) -> None:
+    """The page also asks for no problems, but this day's jobs fail on purpose."""
+    fleet.t.wait_for("all workers have the extension's version", lambda: fleet.t.sql("""
+        SELECT bool_and(starts_with(version, extversion)) FROM queen.pg_stat_queen_app_workers, pg_extension
+        WHERE extname = 'queen' AND state <> 'gone'""")[0][0], pause=1)
