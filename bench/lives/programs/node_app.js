@@ -1,10 +1,10 @@
-// node_app.js LIBRARY OPTIONS: an application on one of four libraries, or with a loop by hand. ../applications.py has the commands.
+// node_app.js LIBRARY OPTIONS: an application on one of four libraries. ../applications.py has the commands.
 const { createInterface } = require('node:readline');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { Client, Pool } = require('pg');
+const { Pool } = require('pg');
 
 const FILL_BATCH = 500;
-const { concurrency = 10, prefetch, batchSize, ownPool, milliseconds, byHand, exactlyOnce } = JSON.parse(process.argv[3]);
+const { concurrency = 10, prefetch, batchSize, ownPool, milliseconds } = JSON.parse(process.argv[3]);
 const payload = (order) => ({ order, state: 'paid', note: 'as an application would enqueue it, with all that belongs to it' });
 
 function die(error) {
@@ -19,28 +19,6 @@ const makePool = (max) => new Pool({ max, ...keepOpen }).on('error', die).on('co
 // The jobs of a batch run at once.
 const handleAll = (jobs, handle) => (milliseconds ? Promise.all(jobs.map(handle)).then(() => {}) : jobs.forEach(handle));
 
-const insert = (client, { order }) => client.query('INSERT INTO effects VALUES ($1)', [order]);
-
-async function loopByHand(handle) {
-  const client = new Client();
-  await client.connect();
-  const take = { name: 'take', text: "SELECT message_id, receipt, message FROM queen.dequeue_many('q', 10, NULL, '1 s', $1, $2)" };
-  const complete = { name: 'complete', text: 'SELECT queen.complete($1, $2)' };
-  for (let done = []; ;) {
-    const { rows } = await client.query(take, [done.map((job) => job.message_id), done.map((job) => job.receipt)]);
-    for (const job of rows) {
-      if (exactlyOnce) {
-        await client.query('BEGIN');
-        await insert(client, job.message);
-        await client.query(complete, [job.message_id, job.receipt]);
-        await client.query('COMMIT');
-      }
-      await handle(job.message);
-    }
-    if (!exactlyOnce) done = rows;
-  }
-}
-
 // work() calls handle with each payload, and returns a function that stops the worker.
 const libraries = {
   async queen() {
@@ -50,11 +28,9 @@ const libraries = {
       add: (data) => queen.enqueue('q', data),
       addMany: (many) => queen.enqueueMany('q', many),
       async work(handle) {
-        if (byHand) return void loopByHand(handle).catch(die);
         const worker = new Worker({ concurrency, ...(prefetch && { prefetch }), logger: { info() {}, warn: console.error } });
         if (batchSize) worker.workBatch('q', async (jobs) => handleAll(jobs, (job) => handle(job.message)), { batchSize });
-        else if (!exactlyOnce) worker.work('q', async (job) => handle(job.message));
-        else worker.work('q', (job, client) => insert(client, job.message).then(() => handle(job.message)), { transaction: makePool() });
+        else worker.work('q', async (job) => handle(job.message));
         await worker.start();
         return () => worker.stop();
       },
