@@ -210,7 +210,7 @@ CREATE TABLE queen.dead_letters (
 	flow            smallint
 );
 COMMENT ON TABLE queen.dead_letters IS
-'The dead letters of all tenants. Only from this table may you delete rows yourself. "priority" is 3 (high), 2 (medium) or 1 (low).';
+'The dead letters of all tenants. Rows may be deleted. "priority" is 3 (high), 2 (medium) or 1 (low).';
 CREATE INDEX dead_letters_queue_id_dead_id_idx ON queen.dead_letters (queue_id, dead_id);
 CREATE INDEX dead_letters_message_id_idx ON queen.dead_letters (message_id);
 CREATE INDEX dead_letters_partition_id_msg_offset_idx ON queen.dead_letters (partition_id, msg_offset) WHERE partition_id IS NOT NULL;

@@ -14,7 +14,7 @@ CREATE FUNCTION queen.seek(queue text, consumer_group text, msg_offset bigint, p
 	allow_gap boolean DEFAULT false)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek';
 COMMENT ON FUNCTION queen.seek(text, text, bigint, text, boolean) IS
-'Makes msg_offset a group''s next message, and returns the number of partitions. Only offset 0 needs no "partition", and then applies to all. Attempts are reset, and retry delays and leases end. If retention has deleted part of the replay, it raises 55000, unless you pass allow_gap.';
+'Makes msg_offset a group''s next message, and returns the number of partitions. Without "partition", the offset must be 0, and applies to all. Attempts are reset, and retry delays and leases end. If retention has deleted part of the replay, it raises 55000, unless you pass allow_gap.';
 
 CREATE FUNCTION queen.seek_to_time(queue text, consumer_group text, at timestamptz, partition text DEFAULT queen.optional(NULL::text),
 	allow_gap boolean DEFAULT false)
@@ -48,7 +48,7 @@ CREATE FUNCTION queen.list_groups(queue text,
 	OUT oldest_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_groups';
 COMMENT ON FUNCTION queen.list_groups(text) IS
-'Returns the consumer groups that you may see, summarizing queen.lag. start_at is where a group starts in partitions that it has not used, and active_at its last activity, to the minute. "partitions", "leased" and "blocked" count partitions.';
+'Returns the consumer groups that you may see, with queen.lag summed over their partitions. start_at is where a group starts in partitions that it has not used, and active_at its last activity, to the minute. "partitions", "leased" and "blocked" count partitions.';
 
 CREATE FUNCTION queen.lag(queue text, consumer_group text,
 	OUT partition text, OUT committed bigint, OUT end_offset bigint, OUT lag bigint, OUT oldest_at timestamptz,

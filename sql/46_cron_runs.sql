@@ -28,7 +28,8 @@ COMMENT ON FUNCTION queen.list_cron_runs(text, text, integer, jsonb) IS
 - "waiting": the job is due to run.
 - "discarded": its framework gave it up.
 - "sent": the message went to a log, or its job was purged.
-- "skipped" or "missed": the column "skipped" counts the runs in a row that an option prevented, or an outage (up to 1,000).
+- "skipped": an option prevented runs, which the column "skipped" counts.
+- "missed": timers fired too late for them. Up to 1,000 are counted.
 - "paused": the rule was paused then.';
 
 CREATE FUNCTION queen.pause_cron(queue text, timer_key text, options jsonb DEFAULT NULL)

@@ -61,7 +61,7 @@ SELECT pg_catalog.pg_extension_config_dump('queen.job_news', '');
 CREATE FUNCTION queen.enqueue_flow(jobs jsonb, options jsonb DEFAULT NULL, OUT name text, OUT message_id uuid, OUT queue text, OUT duplicate boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_enqueue_flow';
 COMMENT ON FUNCTION queen.enqueue_flow(jsonb, jsonb) IS
-'Enqueues up to 1,000,000 jobs with 2,000,000 needs, and returns a row for each, in order. "jobs" has the fields of queen.enqueue_many, and also "queue", "name", on_failure and "needs", the names of the jobs to wait for. Their results are in the step "needs". A needed job cannot have a dedup_key.
+'Enqueues up to 1,000,000 jobs with 2,000,000 needs, and returns a row for each, in order. "jobs" is an array as in queen.enqueue_many, with the further fields "queue", "name", on_failure and "needs", the names of the jobs to wait for. Their results are in the step "needs". A needed job cannot have a dedup_key.
 
 If a job is dropped as a duplicate, so are those connected to it, with a null message_id, unless the option "duplicates" is "job".';
 
@@ -79,7 +79,7 @@ COMMENT ON FUNCTION queen.begin_step(uuid, uuid, text, jsonb) IS
 - "cancellable": asks for cleanup.
 - max_attempts: replaces the job''s limit until it saves a step or waits. A SQL handler first gets "waiting", so that the limit commits.
 - time_limit: in a SQL handler, fails the attempt unless the function comes to another step or returns in this time.
-- "failure": elsewhere, the number of the step''s next failure (by default 1), as which a cancellation is saved.';
+- "failure": outside a SQL handler, the number of the step''s next failure (by default 1), as which a cancellation is saved.';
 
 CREATE FUNCTION queen.had_passed(message_id uuid, receipt uuid, name text, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_had_passed';
@@ -110,8 +110,8 @@ COMMENT ON FUNCTION queen.await_step(uuid, uuid, text, interval, jsonb) IS
 - "cancellable": asks for cleanup.
 - "wait": if false, the job keeps running. An unwritten step is then "pending", and an unknown one "absent".
 - "round": 2 for the second wait for this name, and so on.
-- "also": further waits, as objects with "step", "timeout", "sleep", "cancellable" and "round". The job runs again when any has ended.
-- wake_on: with "step", signals of other names do not wake the job.
+- "also": further waits, as objects with "step", "timeout", "sleep", "cancellable" and "round". The job runs again when any ends, so leave out those that have ended.
+- wake_on: by default, any signal wakes the job. With the value "step", only this one does.
 - "failure": reads that saved failure, with the outcome "failed".
 
 For children and needs, the result has the counts "total", "ended" and "completed", and the array "jobs", with each one''s "name", "queue", message_id, "state" and "result", in enqueue order. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged, dropped or unfinished. Beyond 10,000 jobs or 16 MB, pass the result''s resume_after as the option "after".';
@@ -124,7 +124,7 @@ COMMENT ON FUNCTION queen.load_steps(uuid, uuid, jsonb) IS
 CREATE FUNCTION queen.step_key(idempotency_key uuid, step text, options jsonb DEFAULT NULL)
 RETURNS uuid LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_step_key';
 COMMENT ON FUNCTION queen.step_key(uuid, text, jsonb) IS
-'Returns an idempotency key for one step: a UUID of version 8, from the SHA-256 hash of the job''s key and the name in UTF-8.';
+'Returns an idempotency key for one step: a UUID of version 8, from the SHA-256 hash of the bytes of the job''s queen.idempotency_key and the name in UTF-8.';
 
 CREATE FUNCTION queen.signal_job(queue text, message_id uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_job';

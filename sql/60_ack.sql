@@ -40,4 +40,4 @@ COMMENT ON FUNCTION queen.release_all(uuid[]) IS
 CREATE FUNCTION queen.retry_blocked(queue text, consumer_group text, options jsonb DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_blocked';
 COMMENT ON FUNCTION queen.retry_blocked(text, text, jsonb) IS
-'Ends a group''s retry delays, or with the option "partition" one of them, and returns their number. The counts of attempts stay.';
+'Ends a group''s retry delays, and returns the number of partitions. The option "partition" selects one. The counts of attempts stay.';

@@ -33,4 +33,4 @@ CREATE FUNCTION queen.stat_history(queue text DEFAULT NULL, consumer_group text 
 	OUT wait_mean double precision, OUT run_mean double precision, OUT run_max double precision)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_history';
 COMMENT ON FUNCTION queen.stat_history(text, text, text, interval, timestamptz, uuid, jsonb) IS
-'Like queen.throughput, but goes back queen.history_days, and also has job types; an empty "type" means untyped jobs. A row covers a minute within the last hour, 15 within a day, 60 within a week, and beyond that a day (in UTC). The last three columns are seconds. Only the minute under way is lost in a crash, and missing on a standby.';
+'Like queen.throughput, but goes back queen.history_days, and also has job types; an empty "type" means untyped jobs. A row covers a minute within the last hour, 15 within a day, 60 within a week, and beyond that a day (in UTC). wait_mean, run_mean and run_max are the seconds that jobs have waited and run. Only the minute under way is lost in a crash, and missing on a standby.';

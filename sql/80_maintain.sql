@@ -21,7 +21,7 @@ LANGUAGE C AS 'MODULE_PATHNAME', 'queen_erase';
 COMMENT ON PROCEDURE queen.erase(text, uuid[], text, text, jsonb, jsonb, jsonpath, jsonb, bigint) IS
 'Erases the messages that meet all given criteria (at least one) from a queue and its timers, cron rules, dead letters and finished jobs, with their results and errors. Returns their number in "erased", counting each copy. message_ids also selects the copies of retried events.
 
-The queue stays in use, and other messages keep their offsets. The call waits for open transactions that use a selected message or its partition. Repeat it if it is interrupted. If it cannot read a message, such as an encrypted one, it erases the others and then fails.';
+The queue stays in use, and other messages keep their offsets. The call waits for open transactions that use a selected message or its partition. Repeat it if it is interrupted.';
 
 CREATE PROCEDURE queen.maintain()
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_maintain';
