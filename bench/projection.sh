@@ -26,13 +26,13 @@ execute "$orders" "$copies" "CREATE FUNCTION project() RETURNS trigger LANGUAGE 
 	"CREATE TRIGGER project AFTER INSERT OR UPDATE ON orders FOR EACH ROW EXECUTE FUNCTION project()"
 use_database single
 execute "$orders" "$copies" "CREATE FUNCTION project(event jsonb) RETURNS void LANGUAGE plpgsql AS \$\$ DECLARE $variables; BEGIN $work; END \$\$" \
-	"SELECT queen.declare_capture('orders', 'orders')" "SELECT queen.declare_handler('orders', 'project(jsonb)', 'totals')"
+	"SELECT queen.declare_capture('orders', 'order_changes')" "SELECT queen.declare_handler('order_changes', 'project(jsonb)', 'totals')"
 use_database guide
 execute "$orders"
 awk '/^```/ { if (block ~ /declare_handler/) { printf "%s", block; exit } is_sql = $0 == "```sql"; block = ""; next } is_sql { block = block $0 "\n" }' \
 	"$top/docs/guide/projection.md" | psql -qX -v ON_ERROR_STOP=1 >/dev/null
 
-has_caught_up="SELECT (SELECT problem IS NULL FROM queen.list_captures()) AND sum(lag) = 0 FROM queen.list_groups('orders')"
+has_caught_up="SELECT (SELECT problem IS NULL FROM queen.list_captures()) AND sum(lag) = 0 FROM queen.list_groups('order_changes')"
 
 # A session that ends during the look would not be counted.
 settled_ns() { sleep 0.2 && server_ns; }

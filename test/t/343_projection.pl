@@ -54,14 +54,14 @@ my %writes = (
 # The numbers of wrong rows, of wrong totals and of dead letters, once the handler has caught up.
 sub differences
 {
-	catch_up('orders/totals');
+	catch_up('order_changes/totals');
 	return sql(q{
 		SELECT (SELECT count(DISTINCT id) FROM (
 				SELECT id FROM (SELECT id, o::text AS content, 1 AS side FROM orders o UNION ALL SELECT id, (id, customer, amount)::text, -1 FROM order_copy) s
 				GROUP BY id, content HAVING sum(side) <> 0) s),
 			(SELECT count(*) FROM (SELECT customer, coalesce(sum(amount), 0) AS total FROM orders GROUP BY 1) o FULL JOIN totals t USING (customer)
 				WHERE coalesce(o.total, 0) IS DISTINCT FROM t.total),
-			(SELECT count(*) FROM queen.search_dead('orders'))});
+			(SELECT count(*) FROM queen.search_dead('order_changes'))});
 }
 
 # Each step is checked by itself, because a later rebuild would hide its mistakes.
@@ -83,11 +83,11 @@ sub await_failures
 {
 	my ($error) = @_;
 
-	wait_until(sub { sql("$retry SELECT max(attempts) > 5 FROM queen.list_blocked('orders') WHERE error ~ '$error'") =~ /t$/ }, "failures with $error");
+	wait_until(sub { sql("$retry SELECT max(attempts) > 5 FROM queen.list_blocked('order_changes') WHERE error ~ '$error'") =~ /t$/ }, "failures with $error");
 	await_writes();
 }
 
-sub unblock { wait_until(sub { sql("$retry SELECT count(error) FROM queen.list_blocked('orders')") =~ /\n0$/ }, 'the retries'); }
+sub unblock { wait_until(sub { sql("$retry SELECT count(error) FROM queen.list_blocked('order_changes')") =~ /\n0$/ }, 'the retries'); }
 
 # Runs a function with the pid of the handler, which has changed the copy but not yet the sums.
 sub during_call
@@ -141,7 +141,7 @@ my %steps = (
 		sql('ALTER TABLE orders RENAME customer TO buyer');
 		await_writes();
 		# an event without the old name would block the handler
-		catch_up('orders/totals');
+		catch_up('order_changes/totals');
 		sql('ALTER TABLE orders RENAME buyer TO customer');
 	},
 	'a change from int to bigint, which the copy does not need' => sub {
@@ -163,7 +163,7 @@ step('the first rebuild', sub { sql($build) });
 step($_, $steps{$_}) foreach shuffle(sort keys %steps);
 
 # A row's events now change their partition with its customer.
-sql(q{BEGIN; SELECT queen.drop_capture('orders', 'orders'); SELECT queen.declare_capture('orders', 'orders', '{"partition_by": ["customer"]}'); COMMIT});
+sql(q{BEGIN; SELECT queen.drop_capture('orders', 'order_changes'); SELECT queen.declare_capture('orders', 'order_changes', '{"partition_by": ["customer"]}'); COMMIT});
 step("$_, with partition_by", $steps{$_}) foreach 'a rebuild', 'kill -9 of the handler';
 is($node->safe_psql('postgres', 'SELECT * FROM queen.verify()'), '', 'queen.verify() finds nothing');
 check_log($node);
@@ -175,9 +175,9 @@ sql('DELETE FROM orders WHERE id = 1');
 is(differences(), '1|1|0', 'a handler that ignores deletions is noticed');
 
 redefine($function);
-sql(q{SELECT queen.configure('orders', '{"max_deliveries": 5, "retry_delay": 0}');
+sql(q{SELECT queen.configure('order_changes', '{"max_deliveries": 5, "retry_delay": 0}');
 	ALTER TABLE totals RENAME total TO revenue; UPDATE orders SET amount = amount + 1 WHERE id = 3});
-await(q{count(*) > 0 FROM queen.search_dead('orders')});
+await(q{count(*) > 0 FROM queen.search_dead('order_changes')});
 sql('ALTER TABLE totals RENAME revenue TO total');
 is(differences(), '2|2|1', 'and so is a migration that outlasts limited retries');
 
