@@ -13,6 +13,7 @@ from uuid import UUID, SafeUUID
 from psycopg.pq import TransactionStatus
 
 from ._calls import Call, Rows
+from ._encoding import text_array
 from ._psycopg import run_script
 from ._transactions import Candidate, choose, examine, mark_joined
 from .errors import Error
@@ -29,8 +30,10 @@ def run(conn: Any, call: Call[Any]) -> Rows:
         conn.validate_no_broken_transaction()
         with conn.wrap_database_errors:
             return run_script(conn.connection, call.sql)
+    # Django has psycopg bind in the client, which escapes an array's texts at several times this cost.
+    params = [text_array(it) if type(it) is list and str in map(type, it) else it for it in call.params]
     with conn.cursor() as cursor:
-        cursor.execute(call.sql, call.params)
+        cursor.execute(call.sql, params)
         return cursor.fetchall() if call.has_rows else []
 
 

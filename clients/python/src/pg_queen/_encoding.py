@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import math
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta
 from enum import Enum
 from typing import Any, TypeAlias, overload
@@ -49,6 +49,11 @@ def to_content(message: object) -> tuple[str | None, bytes | None]:
     if isinstance(message, (bytes, bytearray, memoryview)):
         return None, bytes(message)
     return to_json(message), None
+
+
+def text_array(elements: Iterable[str | None]) -> str:
+    quoted = ("NULL" if it is None else '"' + it.replace("\\", "\\\\").replace('"', '\\"') + '"' for it in elements)
+    return "{" + ",".join(quoted) + "}"
 
 
 def to_headers(headers: Headers | None) -> str | None:

@@ -14,6 +14,7 @@ from time import monotonic
 from typing import Any, Literal, TypeAlias, TypedDict
 from uuid import uuid4
 
+from .._encoding import text_array as text_array
 from .._json import encoder
 from .._version import __version__
 from ..errors import NEEDED_VERSION, Error, Outdated, is_outdated, sqlstate, translate
@@ -88,11 +89,6 @@ class Result(TypedDict, total=False):
 # Writes only ASCII, which the encoding of any database has.
 encode = encoder(separators=(",", ":"))
 parse: Callable[[str], Result] = json.loads
-
-
-def text_array(elements: Iterable[str | None]) -> str:
-    quoted = ("NULL" if it is None else '"' + it.replace("\\", "\\\\").replace('"', '\\"') + '"' for it in elements)
-    return "{" + ",".join(quoted) + "}"
 
 
 class Sources:

@@ -144,7 +144,7 @@ class QueenBackend(BaseTaskBackend):
             former = former_keys(task, task.job_options["dedup_key"], self.options)
             held = (key for key in former if self._is_held(where.conn, key, options))
             options["dedup_key"] = next(held, options["dedup_key"])
-        call, result = _calls.enqueue(codec=self.codec, **options), unsent_result(task, list(args), dict(kwargs))
+        call, result = _calls.enqueue(codec=self.codec, **options), unsent_result(task, options["message"])
         where.follow(lambda: self._announce(result, execute(where.conn, call)))
         return result
 
@@ -189,7 +189,7 @@ class QueenBackend(BaseTaskBackend):
             return "absent"
         return pg_queen.cancel_job(self._joined_connection(), job.queue, job.id, force=force)
 
-    def result_id(self, queue: str, job_id: uuid.UUID) -> str:
+    def result_id(self, queue: str, job_id: uuid.UUID | str) -> str:
         """The id names the queue if there is room for that. Otherwise the job is looked for in all QUEUES."""
         full = f"{queue}:{job_id}"
         return str(job_id) if len(full) > MAX_ID_LENGTH and self.queues else full
@@ -240,10 +240,10 @@ class QueenBackend(BaseTaskBackend):
         run_after = call.run_after
         if run_after is not None and settings.USE_TZ and timezone.is_naive(run_after):
             run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
-        given = {"backend": self.alias, "queue_name": queue, "priority": call.priority or 0, "run_after": run_after}
-        if all(getattr(task, name) == value for name, value in given.items()):
+        priority = call.priority or 0
+        if (task.backend, task.queue_name, task.priority, task.run_after) == (self.alias, queue, priority, run_after):
             return task  # a copy would be validated again
-        return dataclasses.replace(task, **given)
+        return dataclasses.replace(task, backend=self.alias, queue_name=queue, priority=priority, run_after=run_after)
 
     def result_of(self, job: pg_queen.JobInfo) -> TaskResult:
         if is_envelope(job.message):

@@ -26,7 +26,7 @@ from pg_queen.errors import TransactionWarning, warn
 
 from ._backend import QueenBackend, queen_backend
 from ._dedup import former_keys, stored_key
-from ._messages import decode_call, decode_result
+from ._messages import decode_result
 from ._results import unsent_result
 
 
@@ -64,8 +64,7 @@ def enqueue_flow(jobs: Iterable[TaskJob], *, duplicates: Literal["job", "flow"] 
     _check_backend(backend, jobs)
     duplicates = duplicates or backend.options.get("duplicates")
     where, call = backend._destination(), _flows.enqueue_flow(jobs, codec=backend.codec, duplicates=duplicates)
-    calls = [decode_call(job.message) for job in jobs]
-    results: list[Any] = [unsent_result(job.task, it.args, it.kwargs) for job, it in zip(jobs, calls, strict=True)]
+    results: list[Any] = [unsent_result(job.task, job.message) for job in jobs]
 
     def send() -> None:
         for place, job_id in enumerate(execute(where.conn, call)):

@@ -1,12 +1,11 @@
 """How calls and return values are stored: as readable JSON where jsonb gives them back exactly, else as JSON text."""
 
-import dataclasses
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from decimal import Decimal
-from typing import Any
+from typing import Any, NamedTuple
 
 from django.tasks.base import TASK_MAX_PRIORITY, TASK_MIN_PRIORITY
 from django.utils.json import normalize_json
@@ -19,8 +18,7 @@ _PLAIN = frozenset({str, int, float, bool, type(None)})
 _dumps = encoder()
 
 
-@dataclasses.dataclass(frozen=True)
-class Call:
+class Call(NamedTuple):
     path: str
     args: list[Any]
     kwargs: dict[str, Any]
@@ -28,22 +26,31 @@ class Call:
     run_after: datetime | None = None
 
 
-def normalized(value: Any, *, any_decimal: bool = False) -> Any:
-    """Like Django's function, which refuses all Decimals. This keeps one that will arrive as a Decimal."""
-    if type(value) in _PLAIN:
-        return value
-    if isinstance(value, Mapping):
-        return {normalize_json(key): normalized(item, any_decimal=any_decimal) for key, item in value.items()}
+def normalized(value: Any, is_result: bool = False) -> Any:
+    """Like Django's function, which refuses all Decimals. This keeps one that will arrive as a Decimal.
+
+    It is too late to refuse a result, so that may have any Decimal, and its keys become strings, as in JSON.
+    """
     if isinstance(value, (list, tuple)):
-        return [normalized(item, any_decimal=any_decimal) for item in value]
-    if isinstance(value, Decimal) and (any_decimal or isinstance(from_json(_dumps(value)), Decimal)):
+        return [it if type(it) in _PLAIN else normalized(it, is_result) for it in value]
+    if isinstance(value, (dict, Mapping)):
+        return {
+            key if type(key) is str else _key(key, is_result): it if type(it) in _PLAIN else normalized(it, is_result)
+            for key, it in value.items()
+        }
+    if isinstance(value, Decimal) and (is_result or isinstance(from_json(_dumps(value)), Decimal)):
         return value
     return normalize_json(value)
 
 
+def _key(given: object, is_result: bool) -> object:
+    if not (isinstance(key := normalize_json(given), str) or is_result):
+        raise TypeError(f"Unsupported type of dictionary key: {type(key)}. JSON has only strings as keys.")
+    return key
+
+
 def encode_call(call: Call) -> dict[str, Any] | bytes:
     arguments = normalized([call.args, call.kwargs])
-    _require_string_keys(arguments)
     message = {"task": call.path, "args": arguments[0], "kwargs": arguments[1]}
     if call.priority:
         message["priority"] = int(call.priority)
@@ -53,6 +60,12 @@ def encode_call(call: Call) -> dict[str, Any] | bytes:
     if orders is None:
         return _dumps(message).encode()
     return message | {"key_order": orders} if orders else message
+
+
+def arguments_of(message: Any) -> tuple[list[Any], dict[str, Any]]:
+    """For what encode_call has returned."""
+    fields = from_json(message.decode()) if isinstance(message, bytes) else message
+    return fields["args"], fields["kwargs"]
 
 
 def decode_call(message: Any) -> Call:
@@ -78,8 +91,7 @@ def decode_call(message: Any) -> Call:
 def encode_result(value: Any) -> Any:
     if value is None:
         return None
-    # As in JSON, keys become strings: it is too late to refuse them, since the task has done its work.
-    text = _dumps(normalized(value, any_decimal=True))
+    text = _dumps(normalized(value, is_result=True))
     value = from_json(text)
     orders = _key_orders(value)
     if orders is None:
@@ -97,35 +109,27 @@ def decode_result(result: Any) -> Any:
     return result
 
 
-def _require_string_keys(value: Any) -> None:
-    if isinstance(value, dict):
-        for key, item in value.items():
-            if not isinstance(key, str):
-                raise TypeError(f"Unsupported type of dictionary key: {type(key)}. JSON has only strings as keys.")
-            _require_string_keys(item)
-    elif isinstance(value, list):
-        for item in value:
-            _require_string_keys(item)
-
-
 def _key_orders(value: Any) -> list[list[str]] | None:
     """Returns the keys of the dictionaries that jsonb would reorder, or None if it would lose more than that."""
     orders: dict[frozenset[str], list[str]] = {}
 
-    def fits(item: Any) -> bool:
-        if isinstance(item, str):
-            return not _UNSTORABLE.search(item)
-        if isinstance(item, float):
-            # jsonb has no NaN and no negative zero, and it turns 1e+16 into an integer.
-            return abs(item) < 1e16 and (item != 0 or math.copysign(1, item) > 0)
-        if isinstance(item, list):
-            return all(map(fits, item))
-        if isinstance(item, dict):
-            keys = list(item)
-            return orders.setdefault(frozenset(keys), keys) == keys and fits(keys) and all(map(fits, item.values()))
+    def all_fit(items: Iterable[Any]) -> bool:
+        for item in items:
+            if isinstance(item, str):
+                fits = not _UNSTORABLE.search(item)
+            elif isinstance(item, float):
+                # jsonb has no NaN and no negative zero, and it turns 1e+16 into an integer.
+                fits = abs(item) < 1e16 and (item != 0 or math.copysign(1, item) > 0)
+            elif isinstance(item, dict):
+                keys = list(item)
+                fits = orders.setdefault(frozenset(keys), keys) == keys and all_fit(["".join(keys), *item.values()])
+            else:
+                fits = not isinstance(item, list) or all_fit(item)
+            if not fits:
+                return False
         return True
 
-    if not fits(value):
+    if not all_fit([value]):
         return None
     return [keys for keys in orders.values() if keys != sorted(keys, key=lambda key: (len(key.encode()), key))]
 
@@ -135,9 +139,10 @@ def _reorder(value: Any, orders: list[list[str]]) -> Any:
 
     def restore(item: Any) -> Any:
         if isinstance(item, list):
-            return [restore(element) for element in item]
+            return [it if type(it) in _PLAIN else restore(it) for it in item]
         if isinstance(item, dict):
-            return {key: restore(item[key]) for key in by_keys.get(frozenset(item), item)}
+            keys = by_keys.get(frozenset(item), item)
+            return {key: it if type(it := item[key]) in _PLAIN else restore(it) for key in keys}
         return item
 
     return restore(value) if by_keys else value

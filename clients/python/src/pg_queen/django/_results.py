@@ -5,7 +5,7 @@ import dataclasses
 import re
 import uuid
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import Any, NamedTuple
 
 from django.conf import settings
 from django.tasks import Task, TaskResult, TaskResultStatus
@@ -16,7 +16,7 @@ import pg_queen
 from pg_queen._django import no_id_yet
 from pg_queen._worker.leases import INTERRUPTED, RUN_OUT
 
-from ._messages import Call, decode_result, normalized
+from ._messages import Call, arguments_of, decode_result
 
 
 class Expired(Exception):
@@ -27,8 +27,7 @@ class WorkerLost(Exception):
     """Among a result's errors: the worker died, had to stop, or lost its connection for longer than the lease."""
 
 
-@dataclasses.dataclass(frozen=True)
-class Attempt:
+class Attempt(NamedTuple):
     worker_id: str | None = None
     started_at: datetime | None = None
     error: TaskError | None = None
@@ -56,8 +55,7 @@ class QueenResult(TaskResult):
     __slots__ = ()
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "args", normalized(self.args, any_decimal=True))
-        object.__setattr__(self, "kwargs", normalized(self.kwargs, any_decimal=True))
+        """The arguments are those of a message, and so need no normalizing."""
 
     def __getattr__(self, name: str) -> Any:
         raise no_id_yet() if name == "id" else AttributeError(f"'TaskResult' object has no attribute {name!r}")
@@ -69,45 +67,40 @@ class QueenResult(TaskResult):
             return f"<{self.task.module_path}, which waits for a commit>"
 
 
-def unsent_result(task: Task, args: list[Any], kwargs: dict[str, Any]) -> TaskResult:
-    result = QueenResult(
-        task=task,
-        id="",
-        status=TaskResultStatus.READY,
-        enqueued_at=None,
-        started_at=None,
-        last_attempted_at=None,
-        finished_at=None,
-        args=args,
-        kwargs=kwargs,
-        backend=task.backend,
-        errors=[],
-        worker_ids=[],
-    )
+def _result(task: Task, args: list[Any], kwargs: dict[str, Any], **fields: Any) -> TaskResult:
+    return QueenResult(task=task, args=args, kwargs=kwargs, backend=task.backend, finished_at=None, **fields)
+
+
+def unsent_result(task: Task, message: Any) -> TaskResult:
+    fields = {"id": "", "status": TaskResultStatus.READY, "enqueued_at": None, **_fields_of_attempts([])}
+    result = _result(task, *arguments_of(message), **fields)
     object.__delattr__(result, "id")
     return result
 
 
-def set_id(result: TaskResult, result_id: str, job_id: uuid.UUID) -> TaskResult:
+def set_id(result: TaskResult, result_id: str, job_id: uuid.UUID) -> None:
     object.__setattr__(result, "id", result_id)
-    created_at = _EPOCH + timedelta(milliseconds=job_id.int >> 80)  # a UUIDv7 begins with its time
-    object.__setattr__(result, "enqueued_at", _time(created_at))
-    return result
+    object.__setattr__(result, "enqueued_at", _created_at(job_id))
 
 
-def new_result(task: Task, result_id: str, job_id: uuid.UUID, args: list[Any], kwargs: dict[str, Any]) -> TaskResult:
-    return set_id(unsent_result(task, args, kwargs), result_id, job_id)
+def _created_at(job_id: uuid.UUID) -> datetime | None:
+    return _time(_EPOCH + timedelta(milliseconds=job_id.int >> 80))  # a UUIDv7 begins with its time
+
+
+def running_result(task: Task, result_id: str, job_id: uuid.UUID, call: Call, attempts: list[Attempt]) -> TaskResult:
+    fields = {"id": result_id, "status": TaskResultStatus.RUNNING, "enqueued_at": _created_at(job_id)}
+    return _result(task, call.args, call.kwargs, **fields, **_fields_of_attempts(attempts))
 
 
 def changed(result: TaskResult, **changes: Any) -> TaskResult:
-    """Like dataclasses.replace, but does not normalize the arguments again, and can set _return_value."""
+    """Like dataclasses.replace, but can set _return_value."""
     copy = object.__new__(QueenResult)
     for name in _FIELDS:
         object.__setattr__(copy, name, changes[name] if name in changes else getattr(result, name))
     return copy
 
 
-def fields_of_attempts(attempts: list[Attempt]) -> dict[str, Any]:
+def _fields_of_attempts(attempts: list[Attempt]) -> dict[str, Any]:
     starts = [_time(attempt.started_at) for attempt in attempts if attempt.started_at]
     return {
         "started_at": starts[0] if starts else None,
@@ -125,11 +118,10 @@ def stored_result(task: Task, result_id: str, call: Call, job: pg_queen.JobInfo)
         error = task_error(job.last_error) if job.last_error and not job.last_error.startswith("postponed: ") else None
         attempts[-1] = Attempt(None, job.started_at, error)
     result = changed(
-        new_result(task, result_id, job.id, call.args, call.kwargs),
+        running_result(task, result_id, job.id, call, attempts),
         status=_STATUS.get(job.state, TaskResultStatus.FAILED),
         finished_at=_time(job.finished_at),
         _return_value=decode_result(job.result) if job.state == "completed" else None,
-        **fields_of_attempts(attempts),
     )
     if job.state in ("cancelled", "replaced"):
         result.errors.append(_own_error(pg_queen.Cancelled, f"the task was {job.state}"))

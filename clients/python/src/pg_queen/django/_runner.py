@@ -26,7 +26,7 @@ from pg_queen.errors import describe
 from ._backend import QueenBackend
 from ._flows import TaskSteps
 from ._messages import Call, decode_call, decode_result, encode_result
-from ._results import Attempt, changed, fields_of_attempts, new_result, recorded_attempts, task_error
+from ._results import Attempt, changed, recorded_attempts, running_result, task_error
 
 logger = logging.getLogger("pg_queen.django")
 tasks_logger = logging.getLogger("django.tasks")
@@ -92,11 +92,9 @@ class TaskRunner:
             task = self.backend.task_of(call, job.queue)
         except LookupError as error:
             self.refuse_unknown(error)
-        job_id = job.id
-        result = new_result(task, self.backend.result_id(job.queue, job_id), job_id, call.args, call.kwargs)
-        history = self._history(job) if job.attempt > 1 else []
-        attempts = [*recorded_attempts(history, job.attempt - 1), Attempt(self._worker_id, timezone.now())]
-        return changed(result, status=TaskResultStatus.RUNNING, **fields_of_attempts(attempts))
+        attempts = recorded_attempts(self._history(job), job.attempt - 1) if job.attempt > 1 else []
+        attempts.append(Attempt(self._worker_id, timezone.now()))
+        return running_result(task, self.backend.result_id(job.queue, job._id), job.id, call, attempts)
 
     def _attempt(self, job: pg_queen.Job[Any], result: TaskResult) -> Any:
         task_started.send_robust(type(self.backend), task_result=result)
