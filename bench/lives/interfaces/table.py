@@ -127,5 +127,7 @@ def run() -> None:
                  for feature in features))
     print_table(["feature", "interface", "cost", "client, µs a message", "server", "by hand: client", "server"],
                 (cell.details for cell in cells.values()))
-    worst = max(cells, key=lambda place: statistics.median(cells[place].cost.values))
-    print_bar(f"the highest cost ({', '.join(worst)})", cells[worst].cost, at_most=MOST_COST)
+    for interface in interfaces:
+        if costs := {row: cell.cost for (row, column), cell in cells.items() if column == interface.name}:
+            worst = max(costs, key=lambda row: statistics.median(costs[row].values))
+            print_bar(f"{interface.name}, its highest cost ({worst})", costs[worst], at_most=MOST_COST)
