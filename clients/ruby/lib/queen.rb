@@ -65,7 +65,7 @@ module Queen
 
   class << self
     def config
-      Railtie.config.queen
+      @config ||= Railtie.config.queen
     end
 
     # Enqueues plain JSON, for a worker that is not Active Job. Returns the job's id, or nil if it waits for a commit.

@@ -25,6 +25,12 @@ class ArgumentsTest < QueenTest
     assert_arrive OPAQUE, stored_as: "payload"
   end
 
+  test "arguments keep their order through jsonb, as which a job with options is sent" do
+    READABLE.each { |value| ScriptJob.set(key: "k").perform_later(value) }
+    work_off(concurrency: 1)
+    assert_equal(READABLE.map { |value| [[value], {}].inspect }, all_seen)
+  end
+
   test "keywords and records arrive, and can be searched for" do
     note = Note.create!(text: "x")
     ScriptJob.perform_later(note, subject: "Hello", to: "ada")

@@ -174,7 +174,7 @@ class EnqueueTest < QueenTest
       assert_match "CREATE EXTENSION queen", assert_raises(Queen::SetupError) { work_off }.message
     end
     Note.transaction do
-      sql("ALTER FUNCTION queen.enqueue_many RENAME TO missing")
+      sql("ALTER FUNCTION queen.enqueue_array RENAME TO missing")
       assert_match "ALTER EXTENSION", assert_raises(Queen::SetupError) { NoteJob.perform_later("x") }.message
       raise ActiveRecord::Rollback
     end

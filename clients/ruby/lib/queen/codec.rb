@@ -3,36 +3,44 @@
 module Queen
   # Turns Ruby's values into what queen stores, and back.
   #
-  # A job is stored as jsonb, which people can read and search, but which sorts keys, rewrites some numbers and refuses
-  # NUL. So the order of keys is noted beside the job, and a job that jsonb would change in another way is stored as
-  # the bytes of its JSON.
+  # A job is stored as JSON, which people can read and search. It may pass through jsonb, which sorts keys, rewrites
+  # some numbers and refuses NUL. So the order of keys is noted beside the job, and a job that jsonb would change in
+  # another way is stored as the bytes of its JSON.
   module Codec
     # From here on, Ruby writes a float with an exponent, and jsonb turns that into an integer.
     FLOAT_LIMIT = 1e15
     # PostgreSQL's numeric has at most 131,072 digits.
     INTEGER_BITS = 435_000
     KEY_ORDER = "key_order"
+    # How a job begins that has not passed through jsonb, which would put a space after the colon.
+    AS_WRITTEN = '{"job_class":"'
     ARRAY = PG::TextEncoder::Array.new
+
+    # JSON that is generated already.
+    Text = Struct.new(:json) do
+      def to_json(*) = json
+    end
 
     class << self
       # Returns the field of queen.enqueue_many that holds the job: message or payload.
       def dump_job(data)
         json = generate(data)
-        orders = {}
-        return { payload: [json].pack("m0") } unless fits_jsonb?(data, orders)
-
-        orders.delete(data.keys.sort)
-        unsorted = orders.values.reject { |keys| keys == keys.sort_by { |key| [key.bytesize, key] } }
-        { message: unsorted.empty? ? data : data.merge(KEY_ORDER => unsorted) }
+        lists = {}
+        fits = fits_jsonb?(data.values, lists) && !(json.include?("\\u0000") && nul?(data))
+        note = fits && order_note(lists.keys) or return { payload: [json].pack("m0") }
+        { message: Text.new(json.insert(-2, note)) }
       end
 
       def load_job(json)
         restore_job(parse(json))
       end
 
-      def restore_job(data)
+      def restore_job(data, in_order: false)
         orders = data.delete(KEY_ORDER) if data.is_a?(Hash)
-        orders ? reorder(data, orders.index_by(&:sort)) : data
+        return data if in_order || !orders
+
+        by_set = orders.index_by(&:sort)
+        reorder(data, Hash.new { |known, keys| known[keys] = by_set.fetch(own_keys(keys).sort, []) | keys })
       end
 
       # The value as JSON sees it, for readers in any language.
@@ -113,46 +121,58 @@ module Queen
         end
       end
 
-      # Also collects the order of each set of keys. Two orders of one set cannot be told apart later.
-      def fits_jsonb?(value, orders)
-        case value
-        when String, Symbol then !nul?(value)
-        when Float then value.abs < FLOAT_LIMIT && value.to_s != "-0.0"
-        when Integer then value.bit_length < INTEGER_BITS
-        when Array then value.all? { |item| fits_jsonb?(item, orders) }
-        when Hash then keys_fit_jsonb?(value, orders) && fits_jsonb?(value.values, orders)
-        else true
+      # For numbers. Also collects the keys of each hash.
+      def fits_jsonb?(values, lists)
+        values.all? do |value|
+          case value
+          when String, nil then true
+          when Integer then value.bit_length < INTEGER_BITS
+          when Float then value.zero? ? value.to_s == "0.0" : value.abs < FLOAT_LIMIT
+          when Array then fits_jsonb?(value, lists)
+          when Hash then (lists[value.keys] = true) && fits_jsonb?(value.values, lists)
+          else true
+          end
         end
       end
 
-      def keys_fit_jsonb?(hash, orders)
-        keys = own_keys(hash)
-        (orders[keys.sort] ||= keys) == keys && !nul?(keys)
+      # The member KEY_ORDER, or nil if a set of keys has two orders, which cannot be told apart later. Most jobs have
+      # the same keys as the one before.
+      def order_note(lists)
+        known, note = @last_note
+        return note if known == lists
+
+        orders = lists.map { own_keys(_1) }.uniq
+        return if orders.uniq(&:sort).size < orders.size
+
+        unsorted = orders.reject { |keys| keys == keys.sort_by { |key| [key.bytesize, key] } }
+        (@last_note = [lists, unsorted.empty? ? "" : %(,"#{KEY_ORDER}":#{generate(unsorted)})]).last
       end
 
       # Active Job removes the keys that it has added, so their place does not matter.
-      def own_keys(hash)
-        hash.keys.map(&:to_s).reject { |key| key.start_with?("_aj_") }
-      end
+      def own_keys(keys) = keys.map(&:to_s).reject { |key| key.start_with?("_aj_") }
 
       def reorder(value, orders)
         case value
         when Array then value.map { |item| reorder(item, orders) }
-        when Hash
-          keys = orders.fetch(own_keys(value).sort, []) | value.keys
-          keys.index_with { |key| reorder(value.fetch(key), orders) }
+        when Hash then orders[value.keys].to_h { |key| [key, reorder(value.fetch(key), orders)] }
         else value
         end
       end
 
       def finite?(value)
-        value.is_a?(Array) || value.is_a?(Hash) ? value.all? { |item| finite?(item) } : value.try(:finite?) != false
+        case value
+        when String, Integer then true
+        when Array then value.all? { |item| finite?(item) }
+        when Hash then finite?(value.keys) && finite?(value.values)
+        else value.try(:finite?) != false
+        end
       end
 
       def nul?(value)
         case value
         when String, Symbol then value.to_s.b.include?("\0")
-        when Array, Hash then value.any? { |item| nul?(item) }
+        when Array then value.any? { |item| nul?(item) }
+        when Hash then nul?(value.keys) || nul?(value.values)
         else false
         end
       end

@@ -34,7 +34,7 @@ module Queen
 
       # The error names only the class, since the value may be a key.
       def codec
-        codec = Queen.config.codec
+        codec = Queen.config[:codec]
         return codec if codec.nil? || codec?(codec)
 
         raise SetupError, "config.queen.codec needs the methods name, encode and decode, and a string as its name, " \

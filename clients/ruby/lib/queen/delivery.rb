@@ -201,6 +201,8 @@ module Queen
       @row["message"] ? Envelope.unseal(Codec.parse(@row["message"])) : [nil, @row["payload"]&.unpack1("m")]
     end
 
+    def as_written? = @row["message"]&.start_with?(Codec::AS_WRITTEN) # :nodoc:
+
     def inspect
       "#<#{self.class} queue: #{queue.inspect}, message_id: #{message_id.inspect}, attempt: #{attempt}>"
     end

@@ -109,6 +109,8 @@ module Queen
     # The options in force. A retry has those of its first enqueue, since its arguments may not be readable.
     def queen_options(overrides = queen_overrides) # :nodoc:
       defaults = self.class.queen_defaults.slice(*OPTIONS)
+      return defaults if defaults.empty? && overrides.empty? && !@queen
+
       given = (@queen ? defaults.slice(:dedup_scope) : defaults.except(:time_limit, :keep_result)).merge(overrides)
       options = Dedup.apply(self.class, given.transform_values { queen_value(_1) })
       return queen_inherited_options.merge(options) if @queen

@@ -64,7 +64,7 @@ module Queen
 
       def decode(delivery)
         message, bytes = delivery.content
-        data = bytes ? Codec.load_job(bytes) : Codec.restore_job(message)
+        data = bytes ? Codec.load_job(bytes) : Codec.restore_job(message, in_order: delivery.as_written?)
         data if data["job_class"].is_a?(String) && data.fetch("arguments", []).is_a?(Array) &&
                 data.fetch("queen", {}).is_a?(Hash)
       rescue Verdict, SetupError

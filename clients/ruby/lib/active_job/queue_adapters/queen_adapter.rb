@@ -68,6 +68,8 @@ module ActiveJob
 
       def new_job(job, time, idempotency_key = nil)
         options = job.queen_options
+        return Queen::NewJob.without_options(job) unless time || idempotency_key || options.any?
+
         headers = options[:headers].to_h.stringify_keys.except(Queen::Successors::HEADER)
         if idempotency_key
           headers.merge!(Queen::Successors::HEADER => idempotency_key, Queen::Successors::COUNT => 0)
