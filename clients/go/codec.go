@@ -86,7 +86,8 @@ func seal(codec Codec, plain []byte, isBytes bool) (string, error) {
 // envelopeIn returns the envelope that stored is, if it is one.
 func envelopeIn(stored []byte) (sealed envelope, ok bool) {
 	var fields map[string]json.RawMessage
-	if !bytes.Contains(stored, []byte(`"queen_codec"`)) || json.Unmarshal(stored, &fields) != nil || len(fields) != 2 {
+	// With the quote before it, the search would stop at each string.
+	if !bytes.Contains(stored, []byte(`queen_codec"`)) || json.Unmarshal(stored, &fields) != nil || len(fields) != 2 {
 		return sealed, false
 	}
 	isString := func(name string) bool { return bytes.HasPrefix(fields[name], []byte(`"`)) }
@@ -134,14 +135,15 @@ func (sealed envelope) open(codec Codec) ([]byte, error) {
 // decodeMessage is the reverse of encodeMessage.
 func decodeMessage[T any](codec Codec, stored content) (value T, err error) {
 	var plain []byte
+	text := []byte(stored.json)
 	if stored.payload != nil {
 		plain, err = base64.StdEncoding.DecodeString(*stored.payload)
-	} else if sealed, ok := envelopeIn([]byte(stored.json)); ok && sealed.JSON == nil {
+	} else if sealed, ok := envelopeIn(text); ok && sealed.JSON == nil {
 		plain, err = sealed.open(codec)
 	} else if _, wantsBytes := any(&value).(*[]byte); wantsBytes {
 		return value, errors.New("the message is JSON, so it needs another type than []byte, such as json.RawMessage")
 	} else {
-		err = decodeJSON(codec, []byte(stored.json), &value)
+		err = decodeJSON(codec, text, &value)
 		return value, err
 	}
 	value, fits := any(plain).(T)

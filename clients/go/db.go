@@ -124,11 +124,11 @@ func queryText(ctx context.Context, db DB, query string, args ...any) (string, e
 
 // queryJSON runs a statement that returns one text, and parses that into result unless it is null.
 func queryJSON(ctx context.Context, db DB, result any, query string, args ...any) error {
-	value, err := queryText(ctx, db, query, args...)
-	if err != nil || value == "" {
-		return err
+	var value []byte
+	if err := db.QueryRow(ctx, query, args...).Scan(&value); err != nil || len(value) == 0 {
+		return explain(err)
 	}
-	return json.Unmarshal([]byte(value), result)
+	return json.Unmarshal(value, result)
 }
 
 // mustJSON encodes the library's own values, which cannot fail.
