@@ -81,7 +81,10 @@ def lost_statements(db: Database) -> None:
 @test
 def one_line(db: Database) -> None:
     """JSON that is stored as its sender wrote it arrives as jsonb prints it, whatever its depth and numbers"""
-    messages = ['{"b":1,\n"a":"\\u00e9\\n"}', "[" * 2000 + "1e400" + "]" * 2000, '"text"', "null"]
+    messages = ['{"b":1,\n"a":"\\u00e9\\n"}', "[" * 2000 + "1e400" + "]" * 2000, '"text"', "null", " 1.50 ", "{ }",
+                '{"é":[ ],"ab":{"y":[1 ,-0.10,false],"x":{}},"z":1,"z":true,"":"\\/\\"\\\\\\b\\t\\f\\r\\u001F"}',
+                '["\\ud83d\\ude00",123456789012345678901234567890]', "[-0]", '{"z":1,"\\u007a":2}',
+                '{"a":-0.00}', "[1E2]", "1.5e-3"]
     db.sql("SELECT queen.enqueue_array('jobs', %s)", messages)
     equal(db.queen("work", "jobs", "--until-empty", "--", "cat").stderr.decode().splitlines(),
           [db.value("SELECT %s::jsonb::text", message) for message in messages])

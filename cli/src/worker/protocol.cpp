@@ -11,6 +11,7 @@
 #include "base/text.h"
 #include "cluster/bucket_map.h"
 #include "base/json_parts.h"
+#include "worker/jsonb_text.h"
 #include "worker/results.h"
 #include "worker/signature.h"
 
@@ -25,7 +26,6 @@ using namespace std::chrono_literals;
 constexpr size_t longest_name = 255;
 constexpr size_t longest_progress = 200;
 constexpr size_t longest_trace_header = 512;
-constexpr size_t longest_normalized_json = 32000000; /* by a take */
 constexpr size_t longest_needs = size_t{16} << 20;
 
 std::string
@@ -57,10 +57,19 @@ run_in_time(Connection &connection, const Statement &statement, std::chrono::sec
 	throw ConnectionError(fmt::format("the server did not answer within {} s", limit.count()));
 }
 
-/* The message is leased already. If the server cannot convert it, it is still valid JSON, and is put on one line. */
+/*
+ * A message may be stored as its sender has written it, and handlers get it as jsonb prints it: on one line, and the same
+ * after a retry of its dead letter. It is leased already, so one that the server cannot convert is only put on one line.
+ */
 void
 normalize(Connection &connection, std::string &json)
 {
+	/* jsonb sorts names by their bytes in the database's encoding */
+	const auto is_ascii = [](char byte) { return (byte & 0x80) == 0; };
+
+	if (OptionalText text = jsonb_text(json);
+		text && (connection.server_encoding() == "UTF8" || std::ranges::all_of(*text, is_ascii)))
+		return json.swap(*text);
 	try
 	{
 		json = run_in_time(connection, Statement("SELECT $1::jsonb", json)).value().text();
@@ -391,17 +400,13 @@ Protocol::queues_of(const Call &call) const
 					 std::vector(options_.queues.begin() + 1, options_.queues.end()));
 }
 
-/*
- * A message may be stored as its sender has written it, and handlers get it as jsonb prints it: on one line, and the same
- * after a retry of its dead letter.
- */
 std::string
 Protocol::options_of(Connection &connection, const Call &call) const
 {
 	constexpr const char *stages[] = {"working", "stopping", "stopped"};
-	std::string json = fmt::format(
-		R"({{"take":{},"seen":{},"state":"{}","backend_pid":{},"any_kind":true,"inline":true,"normalized":true)",
-		call.take, call.seen, stages[call.stage], PQbackendPID(connection.get()));
+	std::string json =
+		fmt::format(R"({{"take":{},"seen":{},"state":"{}","backend_pid":{},"any_kind":true,"inline":true)", call.take,
+					call.seen, stages[call.stage], PQbackendPID(connection.get()));
 	std::string limits;
 
 	for (const auto &[queue, slots] : call.shares)
@@ -419,10 +424,10 @@ Protocol::options_of(Connection &connection, const Call &call) const
 Reply
 Protocol::wait(Connection &connection, const Call &call) const
 {
-	/* without a slot, a call does not even look */
+	/* without a slot, a call does not even look; it would read the default of a missing argument each time */
 	const Statement statement =
-		Statement("CALL queen.worker_wait($1, $2, $3, slots => $4, reports => $5, timeout => $6, options => $7)",
-				  identity_.id, queues_of(call), std::vector(options_.queues.size(), options_.group_name()),
+		Statement("CALL queen.worker_wait($1, $2, $3, $4, $5, $6, $7, NULL)", identity_.id, queues_of(call),
+				  std::vector(options_.queues.size(), options_.group_name()),
 				  std::to_string(call.looks ? 1 : call.slots), json_of_reports(connection, call.reports),
 				  fmt::format("{} ms", call.timeout.count()), options_of(connection, call));
 	Reply reply = reply_of(
@@ -430,8 +435,10 @@ Protocol::wait(Connection &connection, const Call &call) const
 
 	for (Delivery &delivery : reply.deliveries)
 	{
-		if (delivery.is_json && delivery.body.size() > longest_normalized_json)
+		if (delivery.is_json)
 			normalize(connection, delivery.body);
+		if (!delivery.is_job())
+			normalize(connection, delivery.headers);
 		if (delivery.has_steps && options_.reads_needs)
 			add_needs(connection, delivery);
 	}
