@@ -10,7 +10,7 @@ COMMENT ON FUNCTION queen.declare_capture(regclass, text, jsonb) IS
 - "where": a SQL condition on the row, with immutable functions of the server or an extension.
 - "key": the columns of a unique index, in place of the primary key. Without one, the default is the replica identity, or the only such index.
 - "actor": the name of a setting that says who makes a change.
-- "renamed": an object that maps former names of columns to their present ones, to send both.
+- "renamed": an object that maps former names of columns to their present ones, to send both. A rename adds to it, and it stays unless it is given.
 - "old": "before" holds all captured columns.
 - truncate_event: TRUNCATE sends "t" events.
 - partition_by: the columns that choose an event''s partition; by default the key.

@@ -87,7 +87,9 @@ read_options(Capture *capture, Jsonb *options, bool is_stored)
 	capture->old = json_option_flag(old);
 	capture->truncate_event = json_option_flag(truncate_event);
 	capture->actor = actor.isnull ? nullptr : name_to_cstring(json_field_name(actor, "actor"));
-	capture->renamed = aliases_option(json_field_jsonb(renamed));
+	/* a declaration that each deployment repeats must not take a name from the consumers */
+	if (!renamed.isnull)
+		capture->renamed = aliases_option(json_field_jsonb(renamed));
 	capture->former_names = names_option(former_names, "former_names");
 }
 

@@ -62,6 +62,17 @@ watch_users_of_type(Change *change, Oid type, bool is_cascade)
 }
 
 void
+lock_users_of_row_type(Oid table)
+{
+	const ListCell *cell;
+
+	foreach (cell, tables_using_type(get_rel_type_id(table)))
+		for (const Capture &capture : captures_of(lfirst_oid(cell)))
+			if (has_privs_of_role(GetUserId(), table_owner(table)))
+				capture_lock_senders(capture);
+}
+
+void
 watch_table(Change *change, Oid table)
 {
 	for (const Capture &capture : captures_affected(table))

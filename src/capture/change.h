@@ -54,6 +54,9 @@ void check_captures(const LocalArray<Capture> &captures);
 /* Take the shapes of the captures that have a column of a type. */
 void watch_users_of_type(Change *change, Oid type, bool is_cascade = false);
 
+/* Call this before a statement locks a row type, since writers lock their table first, and the type later. */
+void lock_users_of_row_type(Oid table);
+
 /* Those of a table, which may also be a composite type, or serve as one. */
 void watch_table(Change *change, Oid table);
 

@@ -153,11 +153,6 @@ follow_declaration(const Capture &stored, const Capture &wanted)
 		(void) gap_note(stored, psprintf("the capture of table %s had fewer operations", table));
 	delete_rows_that_leave(stored, wanted);
 	shape_follow_values(shape_of(stored), wanted, {}, 0);
-	for (const ColumnAlias &alias : stored.renamed)
-		if (std::ranges::none_of(wanted.renamed,
-								 [&](const ColumnAlias &kept) { return strcmp(kept.old_name, alias.old_name) == 0; }))
-			ereport(NOTICE, (errmsg("column \"%s\" is no longer sent as \"%s\"", alias.name, alias.old_name),
-							 errhint("Pass option \"renamed\" while a consumer reads the old name.")));
 }
 
 } // namespace

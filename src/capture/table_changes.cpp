@@ -149,6 +149,8 @@ void
 before_rename(Change *change, const RangeVar *relation, ObjectType type, const char *old_name)
 {
 	change->renames = true;
+	if (type == OBJECT_ATTRIBUTE)
+		lock_users_of_row_type(table_named(relation));
 	if (relation != nullptr)
 		watch_table(change, table_named(relation));
 	if (condition_may_name(type))

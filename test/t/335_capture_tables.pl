@@ -20,6 +20,8 @@ sql(q{ALTER TABLE t ADD c int DEFAULT 3, DROP b, ALTER a TYPE text; ALTER TABLE 
 settle($_) for 't', 'some';
 is(sql("SELECT DISTINCT $after FROM seen WHERE queue = 't'"), '{"a": "one", "c": 3, "x": "one", "id": 1}', 'columns are added, dropped, retyped and renamed');
 is(sql("SELECT DISTINCT $after FROM seen WHERE queue = 'some'"), '{"a": "one", "x": "one", "id": 1}', 'the option columns follows a rename');
+is(sql(q{SELECT queen.declare_capture('t', 't')}), 'f', 'the same declaration again keeps the former name');
+is(sql(q{BEGIN; SELECT queen.declare_capture('t', 't', '{"renamed": {}}'); ROLLBACK}), 't', 'an empty option ends it');
 sql(q{BEGIN; CREATE SCHEMA s; ALTER TABLE t RENAME id TO key; ALTER TABLE t RENAME TO u; ALTER TABLE u SET SCHEMA s; DELETE FROM s.u; COMMIT});
 is(events('t', q{concat(event -> 'before', event #>> '{source, schema}', event #>> '{source, table}')}), '{"id": 1, "key": 1}su', 'the key and the table are renamed');
 is(sql(q{SELECT count(DISTINCT partition) FROM seen WHERE queue = 't'}), 1, 'the row keeps its partition');

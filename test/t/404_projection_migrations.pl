@@ -41,7 +41,7 @@ sub declare
 	my $json = JSON::PP->new->canonical;
 
 	%renamed = ();
-	return join '', map { "SELECT queen.declare_capture('items', '$_', '" . $json->encode({ partitions => 4, %{ $captures{$_}{options} } }) . "');" } @queues;
+	return join '', map { "SELECT queen.declare_capture('items', '$_', '" . $json->encode({ partitions => 4, renamed => {}, %{ $captures{$_}{options} } }) . "');" } @queues;
 }
 
 sub create_table

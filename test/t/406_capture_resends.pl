@@ -76,6 +76,22 @@ $migration->query_safe('SELECT 1');
 settle('t');
 is_complete('t', 'a row that is inserted while its label is renamed is sent again too');
 
+for ('ADD ATTRIBUTE more int', 'RENAME ATTRIBUTE more TO most')
+{
+	# a new session must lock the type to read it
+	my $newcomer = background($node);
+
+	$newcomer->query_safe('BEGIN; LOCK t IN ROW EXCLUSIVE MODE');
+	$migration->query_until(qr/sent/, "\\echo sent\nALTER TYPE pair $_;\n");
+	wait_for_sql($node, q{SELECT true FROM pg_locks WHERE relation = 't'::regclass AND NOT granted}, 'the type to wait for the writer');
+	is(sql(q{SELECT count(*) FROM pg_locks WHERE relation = 'pair'::regclass}), 0, "$_ waits without a lock that the writer needs");
+	$newcomer->query_safe('UPDATE t SET p.m = NULL WHERE id = 1; COMMIT');
+	$newcomer->quit;
+	events('t');
+	$migration->query_safe('SELECT 1');
+	settle('t');
+}
+
 # ---- names ----
 
 captured('named', 'a int, b int', 'VALUES (1, 2, 3)', '"columns": ["a", "b"]');
@@ -85,7 +101,8 @@ for (
 	['ALTER TABLE named RENAME a TO x; ALTER TABLE named RENAME x TO y', '{"a": 2, "b": 3, "x": 2, "y": 2, "id": 1}', 'a column is sent under all its names'],
 	["$listed; UPDATE named SET y = 4", '{"a": 4, "b": 3, "x": 4, "y": 4, "id": 1}', 'what is listed can be declared, and keeps them'],
 	['ALTER TABLE named RENAME b TO a', '{"a": 3, "b": 3, "x": 4, "y": 4, "id": 1}', 'another column takes a name'],
-	[q{SELECT queen.declare_capture('named', 'named', '{"columns": "y"}')}, '{"y": 4, "id": 1}', 'a declaration ends them'],
+	[q{SELECT queen.declare_capture('named', 'named', '{"columns": "y"}')}, '{"x": 4, "y": 4, "id": 1}', 'a declaration that does not name them keeps them'],
+	[q{SELECT queen.declare_capture('named', 'named', '{"columns": "y", "renamed": {}}'); UPDATE named SET y = 5}, '{"y": 5, "id": 1}', 'an empty option ends them'],
 	["ALTER TABLE named DROP y; $listed; INSERT INTO named VALUES (2, 2)", '{"id": 2}', 'a list whose columns are gone does not come to mean all'])
 {
 	sql($_->[0]);
