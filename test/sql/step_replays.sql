@@ -121,6 +121,10 @@ SELECT flow('r.signals', '{"j": {}}'), start('r.signals'), await('j', 'item', '0
 SELECT count(queen.signal_job('r.signals', id('j'), 'item', '1', '{"keep": true}')) FROM generate_series(1, 2);
 SELECT fail('j'), problem(), again('j'), complete('j'), problem();
 SELECT queen.dismiss_problem('r.signals', 'unread_signals'), problem();
+-- nobody misses those of a job that was cancelled, at once or with a cleanup
+SELECT flow('r.signals', '{"j": {}}'), signal('j', 'approval'), cancel('j'), problem();
+SELECT flow('r.signals', '{"j": {}}'), start('r.signals'), begin('j', 'a', '{"cancellable": true}'), signal('j', 'approval'), cancel('j');
+SELECT begin('j', 'b', '{"cancellable": true}'), complete('j'), problem();
 
 SELECT flow('r.signals', '{"j": {}}'), start('r.signals');
 SELECT attempts($$SELECT begin('j', 'needs')$$, $$SELECT begin('j', 'a', '{"max_attempts": 0}')$$, $$SELECT begin('j', 'a', '{"time_limit": "1 s"}')$$,

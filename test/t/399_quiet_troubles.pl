@@ -78,6 +78,16 @@ advance_clock(31);
 postpone_beside_others(86400);
 is(problems('posts'), '', 'a job that is put off for a day is none');
 
+sql(q{SELECT queen.enqueue('woken', '1', dedup_key => 'k')});
+sql(q{SELECT queen.retry(message_id, receipt, '0', 'busy') FROM queen.dequeue('woken')});
+sql(q{SELECT queen.await_step(message_id, receipt, 'approval') FROM queen.dequeue('woken')});
+sql(q{SELECT queen.enqueue('left', '1')});
+report($worker, [ { %{ (on('postpone', take($worker, 'left', 1)))[0] }, delay => 1, error => 'busy' } ]);
+advance_clock(1300);
+sql(q{SELECT queen.signal_by_key('woken', 'k', 'approval')});
+unlike(problems('woken'), qr/postponed_jobs/, 'nor is one that has waited for a signal since its error');
+unlike(problems('left'), qr/postponed_jobs/, 'nor one that no consumer has taken since');
+
 # ---- a pause that nobody ends
 
 sql(q{SELECT queen.enqueue('held', '1'), queen.pause('held')});

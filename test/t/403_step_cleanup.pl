@@ -83,6 +83,12 @@ ok(await(q{count(*) = 1 FROM queen.list_problems('plain') WHERE code = 'unread_s
 sql('CALL queen.maintain()');
 is(sql("SELECT count(*) FROM queen.job_steps WHERE job_id = id('plain')"), 0, '... and then deletes it');
 
+sql("CALL flow('moot'); SELECT signal('moot'); SELECT queen.cancel_job('moot', id('moot'))");
+ok(await(q{count(*) = 0 FROM queen.job_news}), 'the pulse sees a job cancelled with an unread signal');
+sql('CALL queen.maintain()');
+ok(await(q{count(*) = 0 FROM queen.job_news}), 'the cleanup has run');
+is(sql("SELECT count(*) FROM queen.list_problems('moot') WHERE code = 'unread_signals'"), 0, '... and reports nothing');
+
 # The buffers of a hundred more calls, after so many.
 sub cost_after
 {

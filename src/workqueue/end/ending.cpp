@@ -121,7 +121,8 @@ tell_flow(const QueueRow *queue, const core::Uuid &id, int16 flow, JobEnd end, b
 		job_end_needed(queue, id, name_of(end), 0);
 	if ((flow & flow_has_steps) != 0 && (end == JobEnd::cancelled || is_replacement(end)))
 		job_news_append({NewsTopic::job_cancelled, job});
-	if ((flow & flow_has_steps) != 0 && !is_dead && end != JobEnd::erased && job_has_unread_signals(job))
+	if ((flow & flow_has_steps) != 0 && !is_dead && end != JobEnd::erased && end != JobEnd::cancelled &&
+		job_has_unread_signals(job))
 		job_news_append({NewsTopic::signals_unread, job});
 }
 
@@ -145,6 +146,9 @@ conclude(const QueueRow *queue, const core::Uuid &id, JobEnd end, bool may_hold_
 	job_end_announce(own_install_id(), &id);
 	if (flow != 0)
 		tell_flow(queue, id, flow, end, is_dead);
+	/* also for a job that has not begun, or the sweep would report them */
+	if (end == JobEnd::cancelled && job_has_unread_signals({queue->queue_id, id}))
+		job_news_append({NewsTopic::signals_cancelled, {queue->queue_id, id}});
 	if (may_hold_key && end != JobEnd::completed && end != JobEnd::replaced)
 		job_note_add(queue->log_id, id, JobNote::lost);
 	if (!is_replacement(end))

@@ -339,10 +339,12 @@ news_batch_apply(NewsBatch *batch, const JobNews &news)
 				put_off(news);
 			return;
 		case NewsTopic::signals_unread:
+		case NewsTopic::signals_cancelled:
 			if (const QueueRow *queue = job_finder_queue(&batch->finder, news.job.queue_id);
 				queue != nullptr &&
-				!try_once(batch, news, "report the unread signals of", "The next cleanup tries again.",
-						  [&] { unread_signals_report(queue, news.job.id); }))
+				!try_once(batch, news, "report the unread signals of", "The next cleanup tries again.", [&] {
+					unread_signals_report(queue, news.job.id, news.topic == NewsTopic::signals_cancelled);
+				}))
 				put_off(news);
 			return;
 		case NewsTopic::step_changed:

@@ -72,7 +72,7 @@ with_line(std::string_view earlier, const char *names, const core::Uuid &id)
 } // namespace
 
 void
-unread_signals_report(const QueueRow *queue, const core::Uuid &id)
+unread_signals_report(const QueueRow *queue, const core::Uuid &id, bool was_cancelled)
 {
 	StringInfoData names;
 
@@ -80,7 +80,7 @@ unread_signals_report(const QueueRow *queue, const core::Uuid &id)
 
 	int64 count = take_signals({queue->queue_id, id}, &names);
 
-	if (count == 0)
+	if (count == 0 || was_cancelled)
 		return;
 	const DismissalRow old = dismissal_row_lock(queue->queue_id, count_key);
 	const char *lines = with_line(old.text != nullptr ? old.text : "", names.data, id);

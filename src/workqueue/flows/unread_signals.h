@@ -18,8 +18,8 @@ struct UnreadSignals
 	const char *latest; /* a line for each of the last few jobs that had different names */
 };
 
-/* Count those of a job that has ended, once. Waits for the count's row and the signals. */
-void unread_signals_report(const QueueRow *queue, const core::Uuid &id);
+/* Count those of a job that has ended, once, unless it was cancelled. Waits for the count's row and the signals. */
+void unread_signals_report(const QueueRow *queue, const core::Uuid &id, bool was_cancelled);
 
 /* Of all queues. It works on a standby. */
 LocalArray<UnreadSignals> unread_signals_read();

@@ -25,7 +25,8 @@ enum class NewsTopic : int16
 	job_cancelling, /* it has the note, which its consumer may have missed */
 	results_failed, /* of these two, from_id is the tenant, and from_step the header and, on a new line, the error */
 	results_cancelled,
-	signals_unread, /* by a job that has ended */
+	signals_unread,	   /* by a job that has ended */
+	signals_cancelled, /* the same, but nobody misses them */
 };
 
 /* News may be repeated, and read in any order. Except for results, they only say where to look. */
