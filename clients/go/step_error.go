@@ -96,8 +96,32 @@ var aliases = []error{
 	fs.ErrNotExist, fs.ErrExist, fs.ErrPermission,
 }
 
-// secretField matches the names of fields that may hold credentials, which anyone who lists steps could read.
-var secretField = regexp.MustCompile(`(?i)passw|secret|credential|cookie|authorization|(token|api_?key|url|dsn|connstring)$`)
+// secretName matches the names of credentials, which anyone who lists steps could read. All libraries use these rules.
+const secretName = `(?:(?:passw|passphrase|secret|credential|cookie)[\w-]{0,30}|auth(?:orization)?(?:[_-]?header)?|token|jwt|pwd|dsn` +
+	`|conn(?:ection)?_?string|(?:api|access|private|signing|encryption)[_-]?key)`
+
+var secretField = regexp.MustCompile(`(?i)(` + secretName + `|url)$`)
+
+var secretsInText = []*regexp.Regexp{
+	regexp.MustCompile(`(://[^\s/:@]*:)[^\s/"']+(@)`),
+	regexp.MustCompile(`(?i)((?:` + secretName + `|[?&](?:key|sig)|signature)=)[^\s&"'\\>]+`),
+	regexp.MustCompile(`(?i)(` + secretName + `["']?\s?(?:=>|[:=])\s?")(?:[^"\\]|\\.)+`),
+	regexp.MustCompile(`(?i)(` + secretName + `["']?\s?(?:=>|[:=])\s?')(?:[^'\\]|\\.)+`),
+}
+
+func masked(text string) string {
+	for _, pattern := range secretsInText {
+		text = pattern.ReplaceAllString(text, "$1[withheld]$2")
+	}
+	return text
+}
+
+func hasSecret(encoded []byte) bool {
+	var value any
+	_ = json.Unmarshal(encoded, &value)
+	text := fmt.Sprint(value)
+	return masked(text) != text
+}
 
 func typeName(t reflect.Type) string {
 	if t.Kind() == reflect.Pointer {
@@ -107,12 +131,12 @@ func typeName(t reflect.Type) string {
 }
 
 func partOf(err error) errorPart {
-	return errorPart{Type: typeName(reflect.TypeOf(err)), Text: strings.ToValidUTF8(describe(err), "\uFFFD")}
+	return errorPart{Type: typeName(reflect.TypeOf(err)), Text: strings.ToValidUTF8(masked(describe(err)), "\uFFFD")}
 }
 
 func copyError(err error) errorCopy {
 	line, _, _ := strings.Cut(describe(err), "\n")
-	saved := errorCopy{Line: line}
+	saved := errorCopy{Line: masked(line)}
 	// The methods of an error are the application's code. After a panic, the copy has what came before.
 	_ = safely(func() error {
 		walk(err, func(err error) bool {
@@ -156,7 +180,7 @@ func copyFields(value reflect.Value, path string, fields map[string]json.RawMess
 	case !value.IsValid() || value.IsZero() || len(fields) >= 100 || value.Type() == reflect.TypeFor[url.URL]():
 	case isLeaf(value.Type()) && value.CanInterface():
 		encoded, err := json.Marshal(value.Interface())
-		if err == nil && len(encoded) <= 16_000 && !strings.Contains(string(encoded), `\u0000`) {
+		if err == nil && len(encoded) <= 16_000 && !strings.Contains(string(encoded), `\u0000`) && !hasSecret(encoded) {
 			fields[path] = encoded
 		}
 	case value.Kind() == reflect.Struct && strings.Count(path, ".") < 3:

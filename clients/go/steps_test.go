@@ -2,12 +2,15 @@ package queen_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"math/big"
 	"net/http"
 	"net/url"
+	"os"
+	"reflect"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -208,6 +211,46 @@ func TestWhatASavedErrorKeeps(t *testing.T) {
 	})
 	equal(f, seen.String(), "no 12 why [x] 402 true; no 12 why [x] 402 true")
 	equal(f, f.text("SELECT result::text LIKE '%hunter2%' FROM queen.list_steps('@', $1) WHERE kind = 'failure'", job.ID), "f")
+}
+
+type detailedError struct {
+	Text   string
+	Detail any
+}
+
+func (e detailedError) Error() string { return e.Text }
+
+func TestASavedErrorHasNoCredentials(t *testing.T) {
+	f := setup(t)
+	var rules struct {
+		Withheld, Kept []string
+		Texts          map[string]string
+	}
+	equal(f, json.Unmarshal(must(os.ReadFile("../../test/clients/credentials.json"))(f), &rules), nil)
+	var all []error
+	var wanted []string
+	for value, names := range map[string][]string{"hunter2": rules.Withheld, "text": rules.Kept} {
+		for _, name := range names {
+			detail := reflect.New(reflect.StructOf([]reflect.StructField{{Name: "X" + name, Type: reflect.TypeFor[string]()}})).Elem()
+			detail.Field(0).SetString(value)
+			all = append(all, detailedError{"no", detail.Interface()})
+		}
+	}
+	for _, name := range rules.Kept {
+		wanted = append(wanted, ".X"+name+`": "text"`)
+	}
+	for text, saved := range rules.Texts {
+		all, wanted = append(all, detailedError{Text: text}), append(wanted, f.text("SELECT to_jsonb($1::text)::text", saved))
+	}
+	job := runJob(f, newTask[int](f), func(ctx context.Context, job queen.Job[int]) error {
+		_ = do(ctx, &notes{}, "a", errors.Join(all...))
+		return do(ctx, &notes{}, "b", nil)
+	})
+	saved := f.text("SELECT result::text FROM queen.list_steps('@', $1) WHERE kind = 'failure'", job.ID)
+	equal(f, strings.Contains(saved, "hunter2"), false)
+	for _, part := range wanted {
+		equal(f, strings.Contains(saved, part), true)
+	}
 }
 
 func TestMiddlewareSeesTheFailureOfAStepWithAttempts(t *testing.T) {

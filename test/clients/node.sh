@@ -32,7 +32,7 @@ fi
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 mkdir "$scratch/library"
-tar -C clients/node -c --exclude=./node_modules --exclude=./dist . | tar -x -C "$scratch/library"
+tar -C clients/node -ch --exclude=./node_modules --exclude=./dist . | tar -x -C "$scratch/library"
 ln -s "$TOP/build/npm/node_modules" "$scratch/library/node_modules"
 [ "$action" = package ] || cp -r build/node/dist "$scratch/library"
 cd "$scratch/library"

@@ -7,6 +7,7 @@ const { setImmediate: nextTurn } = require('node:timers/promises');
 const { Cancelled, Postpone, Retry, StepTimeout, Waiting, Worker } = require('pg-queen');
 const { runJobs, withRollback } = require('pg-queen/testing');
 const { aborted, gate, needs, pool, queen, range, reaches, unique } = require('./support');
+const rules = require('./credentials.json');
 const { simulate, start, write } = require('./step-support');
 
 const fail = (error = new Error('declined')) => { throw error; };
@@ -449,6 +450,36 @@ test('a saved error keeps its plain fields, getters and sets, and enters no othe
   assert.deepEqual([error.cause.code, error.cause.constraint], ['23514', cause.constraint]);
   assert.doesNotMatch(json, /hunter2/);
 });
+
+test('a saved error withholds credentials at every depth, and a replay cannot read them', async () => {
+  const all = (names, value) => Object.fromEntries(names.map((name) => [name, value]));
+  const [secrets, kept] = [all(rules.withheld, 'hunter2'), all(rules.kept, 'text')];
+  const { error, json } = await replayed(() => fail(Object.assign(new Error('no', { cause: secrets }), secrets, kept, {
+    sent: [{ ...kept, ...secrets }], raw: [['Cookie', 'hunter2']], secrets: new Set(['hunter2']),
+    address: 'redis://:hunter2@cache', texts: Object.keys(rules.texts), problems: { password: ['hunter2'] },
+    response: { status: 401, data: secrets, headers: { location: 'https://pay.test/?token=hunter2' } },
+  })));
+  assert.doesNotMatch(json, /hunter2/);
+  assert.deepEqual([error.sent[0], error.texts, error.problems.password.length], [kept, Object.values(rules.texts), 1]);
+  for (const name of rules.kept) assert.equal(error[name], 'text');
+  for (const read of [() => error.api_key, () => error.sent[0].token, () => error.address, () => error.secrets,
+    () => error.response.data.jwt, () => error.response.headers.location]) assert.throws(read, /credential/);
+  assert.match(JSON.stringify(error), /idempotency_key/);
+  for (const thrown of [new Error('bad password=hunter2'), 'bad password=hunter2', secrets]) {
+    assert.doesNotMatch((await replayed(() => fail(thrown))).json, /hunter2/);
+  }
+});
+
+test('a replay that reads a credential makes a dead letter', () => simulate(async (job) => {
+  const error = await job.step('charge', () => fail(Object.assign(new Error('no'), { token: 'a' }))).catch((it) => it);
+  await job.sleep('nap', '1 day');
+  return error.token;
+}, async ({ run, client, queue, id }) => {
+  await run();
+  await run({ scheduled: true, throwErrors: false });
+  const { state, lastError } = await client.getJob(queue, id);
+  assert.deepEqual([state, /credential/.test(lastError)], ['dead', true]);
+}));
 
 test('an error that 1.4 has saved is replayed', () => simulate(
   (job) => job.step('ship', assert.fail).catch(({ code, at, cause }) => [code, +at, cause instanceof RangeError]),

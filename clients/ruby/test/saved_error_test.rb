@@ -8,6 +8,8 @@ require "step_testing"
 class SavedErrorTest < QueenTest
   include StepTesting
 
+  RULES = JSON.load_file(File.expand_path("../../../test/clients/credentials.json", __dir__))
+
   class Detailed < StandardError
     attr_reader :details
 
@@ -67,11 +69,29 @@ class SavedErrorTest < QueenTest
     assert_equal [402] * 2, both_runs(->(e) { e.response[:status] }) { raise Refused, response }
   end
 
-  test "plain values are kept whatever their name, and so are sets" do
+  test "plain values are kept, and so are sets" do
     read = ->(e) { [e.authorization_id, e.response] }
     assert_equal [["auth_1", { secret_token: 1 }]] * 2, both_runs(read) { raise Refused, { secret_token: 1 } }
     assert_equal [Set[:fraud]] * 2, both_runs(:details.to_proc) { raise Detailed, Set[:fraud] }
     assert_equal ["no luck"] * 2, both_runs(:message.to_proc) { raise Detailed, [].tap { _1 << _1 << _1 } }
+  end
+
+  test "credentials are withheld at every depth" do
+    secrets = RULES["withheld"].index_with("hush")
+    kept = RULES["kept"].index_with("text")
+    details = { sent: [secrets.merge(kept).with_indifferent_access], raw: [%w[Cookie hush]], url: "redis://:hush@cache",
+                texts: RULES["texts"].keys, problems: { password: [:too_short] } }
+    error = Detailed.new(details)
+    { **secrets, **kept, secrets: Set["hush"] }.each { |name, value| error.instance_variable_set("@#{name}", value) }
+    copy = both_runs(:itself.to_proc) { raise error.exception("bad password=hush") }.last
+    sent = copy.details[:sent].first
+    assert_equal [kept, RULES["texts"].values, { password: [:too_short] }],
+                 [sent.except(*secrets.keys), *copy.details.values_at(:texts, :problems)]
+    assert_equal(kept, kept.keys.index_with { copy.instance_variable_get("@#{_1}") })
+    assert_includes copy.details.inspect, "[withheld]"
+    [sent[:token], copy.details[:url], copy.instance_variable_get(:@api_key)].each do |value|
+      [:to_s.to_proc, :size.to_proc, "x".method(:==)].each { |use| assert_raises(Queen::Fail) { use.call(value) } }
+    end
   end
 
   test "other objects are neither saved nor asked" do

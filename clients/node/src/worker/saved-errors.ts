@@ -4,6 +4,7 @@ import { isDate, isNativeError, isPromise, isSet } from 'node:util/types';
 import { warnOnce } from '../checks';
 import { toJson } from '../encoding';
 import { describe, ignore } from '../errors';
+import { guard, isCredential, masked, withhold, WITHHELD } from './credentials';
 
 export interface SavedError {
   /** A line for people. */
@@ -43,6 +44,9 @@ function isPlain(value: unknown): boolean {
   }
 }
 
+const plainOf = (entries: (readonly [string, unknown])[]) => (
+  withhold(Object.fromEntries(entries.filter(([, value]) => isPlain(value)))) as Record<string, unknown>);
+
 const isError = (value: unknown): boolean => value instanceof Error || isNativeError(value);
 
 /** The names of a prototype's class and of those above that. */
@@ -69,15 +73,14 @@ const isResponse = (value: object, field: string) => (field === 'response' || 'h
 function headersOf(headers: unknown): Parts['headers'] {
   if (!isObject(headers)) return undefined;
   const all = Symbol.iterator in headers ? [...headers as Iterable<[string, unknown]>] : Object.entries(headers);
-  return Object.fromEntries(all.filter(([name, value]) => !SECRET_HEADER.test(name) && isPlain(value)));
+  return plainOf(all.filter(([name]) => !SECRET_HEADER.test(name)));
 }
 
 function responseOf(response: object): Parts {
   const fields = OF_RESPONSE.map((name) => [name, read(response, name)] as const);
   // A getter could read from the network.
   for (const name of ['body', 'data']) fields.push([name, Object.getOwnPropertyDescriptor(response, name)?.value]);
-  const headers = headersOf(read(response, 'headers'));
-  return { fields: Object.fromEntries(fields.filter(([, value]) => isPlain(value))), headers };
+  return { fields: plainOf(fields), headers: headersOf(read(response, 'headers')) };
 }
 
 /** These include getters, and fields that are inherited or not enumerable. A response's URL may have a key. */
@@ -99,22 +102,27 @@ function partsOf(thrown: Partial<AggregateError> & { code?: unknown }, depth: nu
   const nested = (error: unknown) => toSaved(error, depth - 1);
   for (const [field, value] of Object.entries<unknown>({ ...hidden, ...open })) {
     const isOpen = Object.hasOwn(open, field);
-    if (isPlain(value) && (isOpen || !isObject(value))) Reflect.set(parts.fields, field, value);
+    const clean = (json: unknown) => withhold(json, isCredential(field));
+    if (isPlain(value) && (isOpen || !isObject(value))) Reflect.set(parts.fields, field, clean(value));
     else if (isDate(value)) Reflect.set(parts.dates, field, value.getTime());
-    else if (isSet(value) && isPlain([...value])) Reflect.set(parts.sets, field, [...value]);
-    else if (field === 'headers') Reflect.set(parts, field, headersOf(value));
+    else if (isSet(value) && isPlain([...value])) {
+      if (isDeepStrictEqual(clean([...value]), [...value])) Reflect.set(parts.sets, field, [...value]);
+      else Reflect.set(parts.fields, field, WITHHELD);
+    } else if (field === 'headers') Reflect.set(parts, field, headersOf(value));
     else if (depth > 0 && isOpen && isError(value)) Reflect.set(parts.inner, field, nested(value));
     else if (depth > 0 && isOpen && Array.isArray(value) && value.length <= MAX_ERRORS && value.every(isError)) {
       Reflect.set(parts.inner, field, value.map(nested));
     } else if (isObject(value) && isResponse(value, field)) Reflect.set(parts.responses, field, responseOf(value));
   }
-  if (typeof thrown.message === 'string') Reflect.set(parts.fields, 'message', describe(thrown.message));
+  if (typeof thrown.message === 'string') Reflect.set(parts.fields, 'message', masked(describe(thrown.message)));
   return parts;
 }
 
 export function toSaved(thrown: unknown, depth = 3): SavedError {
-  const [error = ''] = describe(thrown).split('\n');
-  if (thrown === undefined || isPlain(thrown)) return { error, value: thrown };
+  const [error = ''] = masked(describe(thrown)).split('\n');
+  if (thrown === undefined || isPlain(thrown)) {
+    return { error, value: typeof thrown === 'string' ? masked(thrown) : withhold(thrown) };
+  }
   try {
     return { error, ...partsOf(Object(thrown) as Error, depth) };
   } catch {
@@ -131,9 +139,10 @@ function restore({ fields, inner = {}, dates = {}, sets = {}, responses = {}, he
     all[field] = Array.isArray(saved) ? saved.map(fromSaved) : fromSaved(saved);
   }
   // Clients offer headers as fields, or through these methods.
-  const get = (name: string) => headers?.[name.toLowerCase()] ?? null;
+  const copy = { ...headers };
+  const get = (name: string) => copy[name.toLowerCase()] ?? null;
   const methods = { get: { value: get }, has: { value: (name: string) => get(name) !== null } };
-  return headers ? { ...all, headers: Object.defineProperties({ ...headers }, methods) } : all;
+  return headers ? { ...all, headers: Object.defineProperties(copy, methods) } : all;
 }
 
 const classesOf = new WeakMap<object, string[]>();
@@ -156,8 +165,8 @@ function hasInstance(this: ErrorConstructor, value: object): boolean {
 }
 
 export function fromSaved({ error: line, classes, value, ...parts }: SavedError): unknown {
-  if (!classes) return value !== undefined || line === 'undefined' ? value : new Error(line);
-  const error = Object.assign(new Error(line), restore(parts));
+  if (!classes) return value !== undefined || line === 'undefined' ? guard(value) : new Error(line);
+  const error = guard(Object.assign(new Error(line), restore(parts)));
   const known = builtIn(classes);
   if (known) return Object.setPrototypeOf(error, known.prototype);
   classesOf.set(error, classes);

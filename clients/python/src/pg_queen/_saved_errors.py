@@ -12,8 +12,10 @@ from enum import Enum, Flag
 from itertools import islice
 from types import SimpleNamespace
 from typing import Any, TypeVar
+from uuid import UUID
 from wsgiref.headers import Headers
 
+from ._credentials import MASK, Withheld, is_credential, is_url_with_credential, masked
 from ._encoding import to_json
 from ._values import READERS, TAG, TYPES, tagged, untagged
 from .errors import EncodeError, describe, storable
@@ -25,7 +27,7 @@ _LONGEST_BODY = 2000
 _MOST_ERRORS = 300
 _MOST_HEADERS, _LONGEST_HEADER = 100, 200
 
-_SCALARS = (type(None), str, int, float, Enum, *TYPES)
+_SCALARS = (type(None), str, int, float, Enum, Withheld, *TYPES)
 _CONTAINERS = (BaseException, bytes, dict, list, tuple, set, frozenset)
 # All that is read of a response or of a database's diagnostics. Anything else may be private, or need I/O.
 _DETAILS = (
@@ -53,11 +55,18 @@ def _saved(error: BaseException, errors: list[BaseException]) -> dict[str, Any]:
     with suppress(Exception):  # there, the drivers put what the server has said
         given.update(error.__reduce__()[2])  # type: ignore[arg-type]
     with suppress(Exception):
-        message = storable(str(error)[:_LONGEST_FIELD])
+        message = str(error)
+    line = describe(error).partition("\n")[0]
+    # Python also keeps the arguments of __init__ in args, and makes the message of them.
+    for secret in [it for name, it in given.items() if is_credential(name) and type(it) is str and it]:
+        if any(it is secret for it in error.args):
+            given["args"] = tuple(Withheld() if it is secret else it for it in given["args"])
+            message, line = message.replace(secret, MASK), line.replace(secret, MASK)
+    message = storable(masked(message[:_LONGEST_FIELD]))
     members = inspect.getmembers(type(error), lambda it: isinstance(it, property) or inspect.isgetsetdescriptor(it))
     getters = [it for it, _ in members if not (it[0] == "_" or it in given or it in _BODIES or _CREDENTIALS.search(it))]
     return {
-        "error": describe(error).partition("\n")[0],
+        "error": masked(line),
         "message": message,
         "classes": [_path(kind) for kind in type(error).__mro__ if issubclass(kind, Exception)],
         "fields": {"args": [message]} | _fields(given.items(), errors),
@@ -70,7 +79,7 @@ def _fields(given: Iterable[tuple[str, object]], errors: list[BaseException] | N
     for name, value in given:
         with suppress(Exception):
             if issubclass(type(value), _SCALARS if errors is None else (*_SCALARS, *_CONTAINERS)):
-                if len(to_json(it := _tagged(value, errors or []))) <= _LONGEST_FIELD:
+                if len(to_json(it := _tagged(value, errors or [], is_credential(name)))) <= _LONGEST_FIELD:
                     fields[name] = it
             elif name == "headers":
                 fields[name] = _headers(value)
@@ -79,7 +88,8 @@ def _fields(given: Iterable[tuple[str, object]], errors: list[BaseException] | N
     return fields
 
 
-def _tagged(value: Any, errors: list[BaseException]) -> object:
+def _tagged(value: Any, errors: list[BaseException], is_secret: bool) -> object:
+    """Of a credential, only the texts go, so that a replay still sees which keys there are."""
     if not issubclass(type(value), (*_SCALARS, *_CONTAINERS)):  # isinstance would wake a lazy object
         raise EncodeError("it is no data")
     if isinstance(value, BaseException):
@@ -89,14 +99,26 @@ def _tagged(value: Any, errors: list[BaseException]) -> object:
     if isinstance(value, Enum):
         plain = value.value if isinstance(value.value, (str, int, float)) else value.name
         return _tag("enum", [_path(type(value)), value.name, plain])
+    if isinstance(value, Withheld) or (is_secret and isinstance(value, (str, bytes, UUID)) and value):
+        return _tag("withheld", None)
+    if isinstance(value, str):
+        return _tag("withheld", None) if is_url_with_credential(value) else masked(value)
     if isinstance(value, bytes):
-        return _tag("bytes", value.hex())
+        return _tag("bytes", masked(value.decode("latin-1")).encode("latin-1").hex())
     if isinstance(value, dict):
-        return _tag("pairs", _tagged([list(it) for it in value.items()], errors))
+        return _tag("pairs", _tagged([list(it) for it in value.items()], errors, is_secret))
     for kind in tuple, set, frozenset:
         if isinstance(value, kind):
-            return _tag(kind.__name__, _tagged(list(value), errors))
-    return [_tagged(it, errors) for it in value] if isinstance(value, list) else tagged(value)
+            return _tag(kind.__name__, _tagged(list(value), errors, is_secret))
+    return [_item(it, errors, is_secret) for it in value] if isinstance(value, list) else tagged(value)
+
+
+def _item(item: Any, errors: list[BaseException], is_secret: bool) -> object:
+    """A pair may be a name and its value, as in a list of headers."""
+    if type(item) not in (list, tuple) or len(item) != 2:
+        return _tagged(item, errors, is_secret)
+    pair = [_tagged(item[0], errors, False), _tagged(item[1], errors, is_secret or is_credential(item[0]))]
+    return pair if type(item) is list else _tag("tuple", pair)
 
 
 def _is_response(name: str, value: object) -> bool:
@@ -120,9 +142,9 @@ def _response(value: object) -> object:
 
 
 def _headers(headers: Any) -> object:
-    pairs = [(str(name), str(it)) for name, it in islice(headers.items(), _MOST_HEADERS)]
+    pairs = [(str(name), masked(str(it))) for name, it in islice(headers.items(), _MOST_HEADERS)]
     short = [it for it in pairs if len(text := "".join(it)) <= _LONGEST_HEADER and text.isprintable()]
-    return _tag("headers", [it for it in short if not _CREDENTIALS.search(it[0])])
+    return _tag("headers", [it for it in short if not (_CREDENTIALS.search(it[0]) or is_credential(it[0]))])
 
 
 def _tag(kind: str, value: object) -> dict[str, object]:
@@ -205,6 +227,7 @@ _CONTENTS = {
     "response": lambda members: SavedResponse(**members),
     "set": set,
     "tuple": tuple,
+    "withheld": lambda _: Withheld(),
 }
 
 

@@ -6,15 +6,18 @@ import json
 import threading
 import urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from types import SimpleNamespace
 
 import psycopg
 import pytest
 from support import need
 
+from pg_queen import Fail
 from pg_queen._saved_errors import pack_error, unpack_error
 
 SECRET = "hunter2"
+RULES = json.loads((Path(__file__).parents[4] / "test/clients/credentials.json").read_text())
 HEADERS = {"Authorization": f"Bearer {SECRET}", "Cookie": f"id={SECRET}"}
 
 
@@ -102,11 +105,62 @@ class Refused(Exception):
         return self.check()
 
 
-def test_an_error_keeps_enums_sets_getters_and_data_of_any_name(db):
-    fields = {"parts": Part.CARD | Part.BANK, "seats": {1, (2, Reason.OTHER)}, "problems": {"password": "too short"}}
-    fields |= {"authorization": "auth_1", "request": {"api_key": "public"}}
+def test_an_error_keeps_enums_sets_getters_and_data(db):
+    fields = {"parts": Part.CARD | Part.BANK, "seats": {1, (2, Reason.OTHER)}, "problems": {"password": 3, "token": ""}}
+    fields |= dict.fromkeys(RULES["kept"], "text")
     copy = replayed(db, Refused(check=lambda: True, **fields))
     assert {name: getattr(copy, name) for name in fields} == fields and copy.is_final is True
+
+
+def test_credentials_are_withheld_at_every_depth(db):
+    secrets = dict.fromkeys(RULES["withheld"], SECRET)
+    nested = {"sent": [secrets], "credentials": {"all": {SECRET}}, "raw": [(b"Cookie", SECRET.encode())], "code": "no"}
+    error = Refused(**secrets, nested=nested, url=f"redis://:{SECRET}@cache", response=SimpleNamespace(status=401, body=nested))
+    error.__cause__ = Refused(headers=HEADERS)
+    copy = replayed(db, error)
+    assert copy.nested["code"] == "no" and copy.nested["sent"][0].keys() == secrets.keys() and copy.password
+    assert "[withheld]" in repr(vars(copy))
+    for use in str, len, lambda it: it == "x", lambda it: "x" != it, lambda it: f"{it}", lambda it: it.startswith("x"):
+        for value in copy.api_key, copy.url, copy.nested["sent"][0]["token"], replayed(db, copy).token:
+            with pytest.raises(Fail, match="credential"):
+                use(value)
+
+
+@pytest.mark.parametrize(("text", "saved"), RULES["texts"].items())
+def test_credentials_in_a_text_are_masked(db, text, saved):
+    error = ValueError(text)
+    error.body = text.encode()
+    copy = replayed(db, error)
+    assert (str(copy), copy.args, copy.body) == (saved, (saved,), saved.encode())
+
+
+def test_a_credential_that_was_an_argument_is_not_in_the_message(db):
+    class Denied(Exception):
+        def __init__(self, status, api_key):
+            self.status, self.api_key = status, api_key
+
+    copy = replayed(db, Denied(401, SECRET))
+    assert (copy.status, copy.args[0], str(copy)) == (401, 401, "(401, '[withheld]')")
+    assert replayed(db, KeyError("token")).args == ("token",)
+
+
+def test_a_replay_that_uses_a_credential_makes_a_dead_letter(jobs, q, order, play):
+    def charge():
+        raise Refused(token=SECRET)
+
+    @jobs.work(q.name)
+    def handle(job):
+        try:
+            job.step("charge", charge)
+        except Refused as error:
+            job.wait_for_signal("go")
+            job.step("void", lambda token=error.token: order.done.append(f"Bearer {token}"))
+
+    order.place()
+    play()
+    order.signal("go")
+    play()
+    assert order.outcome == ("dead", []) and "credential" in order.job.last_error
 
 
 def test_saving_an_error_reads_no_other_objects_and_no_streams(db):

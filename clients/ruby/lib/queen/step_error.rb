@@ -22,7 +22,7 @@ module Queen
       def describe(error)
         fields = error.instance_variables.to_h { [_1.to_s, field(_1, error.instance_variable_get(_1))] }
         classes = error.class.ancestors.grep(Class).select { _1 <= StandardError }.filter_map(&:name)
-        { error: Outcome.summary(error), classes:, fields: }
+        { error: Credentials.mask(Outcome.summary(error)), classes:, fields: }
       end
 
       # Of an invalid model, the attributes are left out, since they may be secret.

@@ -15,11 +15,12 @@ module Queen
 
     class << self
       def dump(name, value)
-        return { set: pack(value.to_a) } if value.is_a?(Set)
+        secret = Credentials.name?(name)
+        return { set: pack(value.to_a, secret:) } if value.is_a?(Set)
         return { diagnostics: pack(DIAGNOSTICS.index_with { value.error_field(_1) }) } if value.is_a?(PG::Result)
 
         value = without_credentials(value) if name == :@response && value.is_a?(Hash)
-        packed = pack(value)
+        packed = pack(value, secret:)
         packed.nil? && %i[@response @io].include?(name) ? response(value) : { value: packed }
       end
 
@@ -36,7 +37,8 @@ module Queen
 
       private
 
-      def pack(value, longest = LONGEST)
+      def pack(value, longest = LONGEST, secret: false)
+        value = Credentials.withhold(value, secret)
         StepResult.json(StepResult.pack(value) { nil }).then { _1 if Codec.generate(_1).bytesize <= longest }
       rescue StandardError, SystemStackError
         nil

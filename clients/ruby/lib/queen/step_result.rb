@@ -7,7 +7,7 @@ module Queen
   # stored as plain JSON is read as it is.
   module StepResult
     TAG = "$queen"
-    KINDS = %w[decimal indifferent symbols pairs active_job unsaved].to_h { [_1.to_sym, "ruby/#{_1}"] }.freeze
+    KINDS = %i[decimal indifferent symbols pairs active_job unsaved withheld].to_h { [_1, "ruby/#{_1}"] }.freeze
 
     # Stands for an object that was left out, with whatever secrets it had. Many blocks return one by accident, so only
     # a job that uses it becomes a dead letter.
@@ -25,6 +25,16 @@ module Queen
       %i[to_s as_json to_json try ==].each { |name| define_method(name) { |*| method_missing(name) } }
     end
 
+    # Stands for a credential in a saved error. With to_str, a string that is compared with it asks it.
+    class Withheld < Unsaved
+      def to_str = method_missing(:to_str)
+      def inspect = "[withheld]"
+
+      def method_missing(*) # rubocop:disable Style/MissingRespondToMissing
+        raise Fail, "a replay has used a credential in a step's error, which is not saved: read it inside the step"
+      end
+    end
+
     class << self
       # The block may give the substitute for an object that Active Job cannot serialize.
       def pack(value, &other)
@@ -33,6 +43,7 @@ module Queen
         when Array then value.map { pack(_1, &other) }
         when Hash then pack_hash(value, &other)
         when BigDecimal then pack_decimal(value)
+        when Withheld then tag(:withheld, value.class_name)
         when Unsaved then tag(:unsaved, value.class_name)
         else tag(:active_job, ActiveJob::Arguments.serialize([value]).first)
         end
@@ -71,6 +82,7 @@ module Queen
         when :indifferent then unpack(value).with_indifferent_access
         when :symbols then unpack(value).symbolize_keys
         when :unsaved then Unsaved.new(value)
+        when :withheld then Withheld.new(value)
         when :pairs then unpack(value).to_h
         else deserialize(value)
         end
