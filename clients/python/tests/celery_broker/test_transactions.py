@@ -3,7 +3,9 @@
 import asyncio
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
+import celery
 import psycopg
 import pytest
 from kombu import Connection, Exchange, Producer, Queue
@@ -15,6 +17,7 @@ from workers import jobs, unique
 
 from pg_queen import Error
 from pg_queen.celery import using
+from pg_queen.celery.testing import run_tasks
 
 
 @pytest.fixture
@@ -164,6 +167,74 @@ def test_a_task_follows_the_commit_of_a_session_whose_database_is_not_the_broker
     with orm.Session(create_engine(url, isolation_level="AUTOCOMMIT")) as session, using(session):
         send("3 at once")
     assert [name[0] for name in sent()] == list("123")
+
+
+@pytest.fixture
+def awaited(database, queue):
+    """Sends a task that no worker runs, and whose result can be waited for."""
+    with celery.Celery(broker="queen://", backend="queen://") as app:
+        yield lambda: app.send_task("awaited", queue=queue)
+
+
+def outcome_of_wait(result):
+    with pytest.raises(celery.exceptions.TimeoutError) as raised:
+        result.get(timeout=0.01)
+    return "refused" if "starts only when this transaction commits" in str(raised.value) else "waits"
+
+
+@pytest.mark.parametrize("url", [None, "postgresql+psycopg2://", "postgresql+psycopg2:///postgres"])
+def test_a_wait_is_refused_until_the_commit(awaited, url):
+    with orm.Session(create_engine(url)) if url else psycopg.connect() as conn:
+        with using(conn):
+            first = awaited()
+            assert outcome_of_wait(first) == "refused"
+        assert outcome_of_wait(first) == "refused"
+        with ThreadPoolExecutor() as others:
+            assert others.submit(outcome_of_wait, first).result() == "waits"
+        conn.commit()
+        with using(conn):
+            second = awaited()
+            both = celery.result.ResultSet([first, second], app=first.app)
+            assert list(map(outcome_of_wait, [first, second, both])) == ["waits", "refused", "refused"]
+
+
+def test_a_wait_is_refused_in_the_thread_of_a_request(awaited):
+    def request():
+        with psycopg.connect() as conn, using(conn):
+            return outcome_of_wait(awaited())
+
+    with ThreadPoolExecutor() as threads:
+        assert threads.submit(request).result() == "refused"
+
+
+@pytest.mark.parametrize("url", ["postgresql+psycopg2://", "postgresql+psycopg2:///postgres"])
+def test_a_wait_is_not_refused_with_autocommit(awaited, url):
+    with orm.Session(create_engine(url, isolation_level="AUTOCOMMIT")) as session, using(session):
+        assert outcome_of_wait(awaited()) == "waits"
+
+
+@pytest.mark.parametrize("kind", ["session", "connection", "apart"])
+def test_a_wait_is_refused_until_an_asynchronous_commit(awaited, kind):
+    async def test(conn):
+        results = [await asyncio.to_thread(awaited), awaited()]
+        for outcome in "refused", "waits":
+            assert [await asyncio.to_thread(outcome_of_wait, it) for it in results] == [outcome] * 2
+            await conn.commit()
+
+    with_sqlalchemy(kind, test)
+
+
+def test_a_test_gets_the_result_of_a_task_that_it_has_run(database, queue):
+    with celery.Celery(broker="queen://", backend="queen://") as app, psycopg.connect() as conn, using(conn):
+
+        @app.task(shared=False)
+        def seven():
+            return 7
+
+        result = seven.apply_async(queue=queue)
+        run_tasks(conn, app, queue)
+        assert result.get() == 7
+        conn.rollback()
 
 
 def test_a_connection_to_other_queues_than_the_broker_s_is_warned_of(send, caplog):

@@ -1,20 +1,25 @@
-"""Refuses what Django's atomic() would turn into a lost task, or into a wait without end."""
+"""Refuses what Django's atomic() or using() would turn into a lost task, or into a wait without end."""
 
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import partial
 from threading import get_ident
 from typing import Any
 from weakref import WeakValueDictionary
 
-from celery import current_app
+from celery._state import _get_active_apps
 from celery.exceptions import TimeoutError
 from psycopg.pq import TransactionStatus
 
 from ..errors import Error
+from . import _calls
+from ._database import Database
 
 _WAY_OUT = 'send it inside "with pg_queen.celery.using(None):", or set the transport option "join_atomic" to False'
 
@@ -33,6 +38,27 @@ class _Uncommitted:
         self.is_committed = True
 
 
+@dataclass(slots=True)
+class Sent:
+    """A task that using() has sent. The drivers do not tell when a transaction ends, so the server is asked."""
+
+    name: str
+    task_id: str
+    database: Database
+    xid: str | None = None
+    kept_in: Callable[[], Any] | None = None
+    """A weak reference to SQLAlchemy's transaction, if the statement waits for its commit."""
+
+    def is_uncommitted(self) -> bool:
+        if not self.xid:
+            return bool(self.kept_in and getattr(self.kept_in(), "is_active", False))
+        with suppress(Exception):  # the wait itself reports an outage
+            return self.database.execute(_calls.is_in_progress(self.xid))
+        return False
+
+
+# The last ones of this thread or asyncio task. Others may wait for them, since they do not hold up the commit.
+_sent: ContextVar[deque[Sent]] = ContextVar("pg_queen.celery.sent")
 # By the task's id.
 _uncommitted: WeakValueDictionary[str, _Uncommitted] = WeakValueDictionary()
 
@@ -62,10 +88,25 @@ def note_uncommitted(conn: Any, name: str, task_id: str) -> None:
     # It goes first, since a hook that raises drops the later ones, and one may wait for the task.
     conn.run_on_commit.insert(0, conn.run_on_commit.pop())
     _uncommitted[task_id] = mark
-    with suppress(Exception):  # such as for a backend that is not installed
-        backend = current_app.backend
-        for method in {"wait_for_pending", "iter_native"} - vars(backend).keys():
-            setattr(backend, method, partial(_wait, getattr(backend, method)))
+    _guard_waits()
+
+
+def begin_block() -> None:
+    """It makes a copy, since asyncio tasks would share the one that they inherit."""
+    _sent.set(deque(_sent.get(()), maxlen=1000))
+
+
+def note_sent(sent: Sent) -> None:
+    _sent.get().append(sent)
+    _guard_waits()
+
+
+def _guard_waits() -> None:
+    """In any thread but the one that has created it, the sender is not Celery's current_app."""
+    for app in [it for it in _get_active_apps() if it.configured]:
+        with suppress(Exception):  # such as for a backend that is not installed
+            for method in {"wait_for_pending", "iter_native"} - vars(backend := app.backend).keys():
+                setattr(backend, method, partial(_wait, getattr(backend, method)))
 
 
 def _ids(result: Any) -> Iterator[str]:
@@ -80,4 +121,9 @@ def _wait(original: Callable[..., Any], result: Any, *args: Any, **kwargs: Any) 
     for task_id in _ids(result) if _uncommitted else ():
         if (mark := _uncommitted.get(task_id)) and not mark.is_committed and mark.thread == get_ident():
             raise NotCommitted(f"task {mark.name} starts only when this transaction commits: {_WAY_OUT}")
+    ids = set(_ids(result)) if _sent.get(None) else ()
+    for sent in {it.xid: it for it in _sent.get(()) if it.task_id in ids}.values():
+        if sent.is_uncommitted() and not result.ready():  # run_tasks runs it in a test's transaction
+            way_out = "commit first, or send it inside using(None)"
+            raise NotCommitted(f"task {sent.name} starts only when this transaction commits: {way_out}")
     return original(result, *args, **kwargs)

@@ -109,7 +109,7 @@ class Identity(NamedTuple):
 
 
 def _identity(rows: Sequence[Sequence[Any]]) -> Identity:
-    server, database, tenant = rows[0]
+    server, database, tenant = rows[0][:3]
     is_default = not (tenant or "").strip("0-{}")  # a role that may choose its tenant names that one, too
     return Identity(server, database, "" if is_default else tenant)
 
@@ -118,10 +118,14 @@ def identity() -> Call[Identity]:
     return Call(f"SELECT {_IDENTITY}", [], _identity)
 
 
-def with_identity(send: Call[Any], notice: Callable[[Identity], None]) -> Call[None]:
-    """Passes on where a send has gone to, without another round trip."""
-    sql = f"SELECT {_IDENTITY} FROM ({send.sql}) sent"
-    return Call(sql, send.params, lambda rows: notice(_identity(rows)) if rows else None)
+def with_identity(send: Call[Any], notice: Callable[[Identity, str], None]) -> Call[None]:
+    """Passes on where a send has gone to, and in which transaction, without another round trip."""
+    sql = f"SELECT {_IDENTITY}, pg_current_xact_id()::text FROM ({send.sql}) sent"
+    return Call(sql, send.params, lambda rows: notice(_identity(rows), rows[0][3]) if rows else None)
+
+
+def is_in_progress(xid: str) -> Call[bool]:
+    return Call("SELECT pg_xact_status(%s::text::xid8)", [xid], lambda rows: bool(rows[0][0] == "in progress"))
 
 
 def has_written() -> Call[bool]:

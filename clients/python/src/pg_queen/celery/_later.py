@@ -71,6 +71,12 @@ def follow_if_apart(owner: Any, send: Send) -> None:
     _waiting.setdefault(_innermost(owner), []).append(lambda: _has_queen.get(engine) or send())
 
 
+def awaited_transaction(owner: Any) -> Any:
+    """Returns SQLAlchemy's transaction whose commit a send that has not run yet waits for."""
+    engine = _engine_of(owner)
+    return owner.get_transaction() if _drivers.is_of_sqlalchemy(owner) and not (engine and autocommits(engine)) else None
+
+
 def autocommits(bind: Any) -> bool:
     """Takes an engine or a connection. Versions 1.4 and 2 keep the argument of create_engine in different places."""
     default = getattr(bind.dialect, "_on_connect_isolation_level", None) or getattr(bind.dialect, "isolation_level", "")

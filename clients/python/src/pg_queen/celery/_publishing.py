@@ -56,7 +56,9 @@ def _send(
     elif ending and isinstance(conn, Atomics):
         conn.follow(partial(ending.sends.extend, [{**json.loads(job), "queue": it} for it in queues]))
     elif queues:
-        send_in(conn, database, _calls.enqueue(queues, job))
+        is_chosen = parts.is_task and conn is not None and conn is chosen
+        sent = _atomic.Sent(parts.headers["task"], parts.headers["id"], database) if is_chosen else None
+        send_in(conn, database, _calls.enqueue(queues, job), sent)
         if parts.is_task and conn is not None and chosen is UNCHOSEN and test_connection.get() is None:
             first = conn.conns[0] if isinstance(conn, Atomics) else conn
             if _atomic.runs_hooks(first) and (first is not conn or not is_in_test_case(conn)):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import warnings
+import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -70,6 +71,7 @@ class _Block:
 def _choose(conn: Any) -> Iterator[None]:
     sender = AsyncSender(conn) if _drivers.is_async_connection(conn) else None
     token = chosen_connection.set(sender or conn)
+    _atomic.begin_block()
     try:
         yield
     finally:
@@ -78,7 +80,7 @@ def _choose(conn: Any) -> Iterator[None]:
         chosen_connection.reset(token)
 
 
-def send_in(conn: Any, database: Database, call: Call[Any]) -> None:
+def send_in(conn: Any, database: Database, call: Call[Any], sent: _atomic.Sent | None = None) -> None:
     if conn is None:
         database.execute(call, patiently=True)
         return
@@ -87,14 +89,24 @@ def send_in(conn: Any, database: Database, call: Call[Any]) -> None:
         conn.follow(apart)
         return
     if chosen_connection.get() is conn or test_connection.get() is conn:  # that of Django has been compared
-        call = _calls.with_identity(call, partial(_warn_if_elsewhere, database))
+        call = _calls.with_identity(call, partial(_notice, database, sent))
     if isinstance(conn, AsyncSender):
         conn.send(call)
-        _later.follow_if_apart(conn.sync, apart)
+        owner = conn.sync
     else:
         owner = conn() if _drivers._is_instance(conn, "sqlalchemy.orm", "scoped_session") else conn
         _later.execute_unless_apart(owner, call)
-        _later.follow_if_apart(owner, apart)
+    _later.follow_if_apart(owner, apart)
+    if sent:
+        if not sent.xid and (transaction := _later.awaited_transaction(owner)):
+            sent.kept_in = weakref.ref(transaction)
+        _atomic.note_sent(sent)
+
+
+def _notice(database: Database, sent: _atomic.Sent | None, identity: _calls.Identity, xid: str) -> None:
+    if sent:
+        sent.xid = xid
+    _warn_if_elsewhere(database, identity)
 
 
 def _warn_if_elsewhere(database: Database, identity: _calls.Identity) -> None:
