@@ -196,7 +196,7 @@ func (d *lease) attempt(h handler, delivery *Delivery, stored content) (outcome 
 	release := func() {}
 	if h.hasTransaction {
 		var err error
-		if release, err = d.host.admit(d.ctx); err != nil || d.host.stopping.Load() {
+		if release, err = d.admit(d.ctx, d.source.hasPlainHandler); err != nil || d.host.stopping.Load() {
 			release()
 			return report{Outcome: "requeue"}, true
 		}

@@ -259,8 +259,13 @@ func (l *loop) offer() int {
 		if !s.hasPlainHandler {
 			most = min(cmp.Or(most, l.config.Slots), 2*cap(l.transactions))
 		}
+		room := most - l.load[s]
+		if at := s.crowded.Load(); at != nil && time.Since(*at) < time.Minute {
+			most = cmp.Or(most, l.config.Slots)
+			room = min(most-l.load[s], max(2*cap(l.transactions)-int(s.waiting.Load()), 0))
+		}
 		if most > 0 {
-			own.Slots = new(min(most-l.load[s], maxSlots))
+			own.Slots = new(min(room, maxSlots))
 			l.more = l.more || *own.Slots == 0
 		}
 		if s.Group != "" {

@@ -34,19 +34,19 @@ func Step[T any](ctx context.Context, name string, work func(ctx context.Context
 // StepTx is like [Step], but the writes on tx commit with the step, so they take effect exactly once. The work cannot
 // have steps or waits.
 func StepTx[T any](ctx context.Context, name string, work func(ctx context.Context, tx pgx.Tx) (T, error), options ...StepOptions) (T, error) {
-	return step(ctx, name, last(options), (*host).beginStep,
+	return step(ctx, name, last(options), (*stepRun).beginTx,
 		func(ctx context.Context, tx *transaction) (T, error) { return work(ctx, tx.DB.(pgx.Tx)) })
 }
 
 // StepSQL is like [StepTx], with a transaction of db, which must lead to the worker's database.
 func StepSQL[T any](ctx context.Context, db *sql.DB, name string, work func(ctx context.Context, tx *sql.Tx) (T, error), options ...StepOptions) (T, error) {
-	return step(ctx, name, last(options), func(h *host, ctx context.Context) (*transaction, error) { return h.beginSQL(ctx, db) },
+	return step(ctx, name, last(options), func(r *stepRun) (*transaction, error) { return r.steps.lease.host.beginSQL(r.steps.ctx, db) },
 		func(ctx context.Context, tx *transaction) (T, error) {
 			return work(ctx, tx.DB.(sqlDB).SQLQuerier.(*sql.Tx))
 		})
 }
 
-type opener func(*host, context.Context) (*transaction, error)
+type opener func(*stepRun) (*transaction, error)
 
 func step[T any](ctx context.Context, name string, options StepOptions, open opener, work func(context.Context, *transaction) (T, error)) (result T, err error) {
 	err = perform(ctx, "step", name, func(c call) error {
@@ -185,7 +185,7 @@ func (r *stepRun) workAndSave(ctx context.Context, failure *StepError) (json.Raw
 	var tx *transaction
 	if r.open != nil {
 		var err error
-		if tx, err = r.open(d.host, s.ctx); err != nil {
+		if tx, err = r.open(r); err != nil {
 			return nil, err
 		}
 		defer tx.end()

@@ -44,14 +44,29 @@ func (tx *guardedTx) Rollback(ctx context.Context) error {
 	return tx.Tx.Rollback(ctx)
 }
 
-// admit waits until a handler may have a transaction from the pool.
-func (h *host) admit(ctx context.Context) (release func(), err error) {
-	if h.test == nil {
-		if err = acquire(ctx, h.transactions); err == nil {
-			return func() { <-h.transactions }, nil
-		}
+var errPoolBusy = errors.New("other handlers have all connections of the pool; raise pool_max_conns, or start more workers")
+
+// admit waits until a handler may have a transaction from the pool. If the job may leave, it waits only briefly, since
+// another worker may be idle.
+func (d *lease) admit(ctx context.Context, mayLeave bool) (release func(), err error) {
+	if d.host.test != nil {
+		return func() {}, nil
 	}
-	return func() {}, err
+	d.source.waiting.Add(1)
+	defer d.source.waiting.Add(-1)
+	var patience <-chan time.Time
+	if mayLeave {
+		patience = time.After(3 * time.Second)
+	}
+	select {
+	case d.host.transactions <- struct{}{}:
+		return func() { <-d.host.transactions }, nil
+	case <-ctx.Done():
+		return func() {}, context.Cause(ctx)
+	case now := <-patience:
+		d.source.crowded.Store(&now)
+		return func() {}, d.host.unbegun(errPoolBusy)
+	}
 }
 
 // unbegun is the error for a transaction that cannot begin. No work is done yet, so that costs no attempt.
@@ -64,12 +79,14 @@ func (h *host) unbegun(err error) error {
 	return Postpone(time.Second, fmt.Errorf("could not begin a transaction: %w", err))
 }
 
-func (h *host) beginStep(ctx context.Context) (*transaction, error) {
-	release, err := h.admit(ctx)
+func (r *stepRun) beginTx() (*transaction, error) {
+	s := r.steps
+	// Ending the run would undo a step around this one.
+	release, err := s.lease.admit(s.ctx, r.step == "")
 	if err != nil {
 		return nil, err
 	}
-	return h.begin(ctx, release)
+	return s.lease.host.begin(s.ctx, release)
 }
 
 // begin calls release when the transaction has ended.

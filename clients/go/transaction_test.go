@@ -5,9 +5,12 @@ import (
 	"database/sql"
 	"errors"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"pg-queen.internal/queen"
 )
@@ -100,6 +103,37 @@ func TestWorkTxLeavesAConnectionOfThePool(t *testing.T) {
 	must(task.EnqueueMany(f.ctx, f.pool, make([]int, 20)))(f)
 	f.drain(w)
 	equal(f, f.text("SELECT count(*) FROM @"), "20")
+}
+
+func TestJobsThatGetNoConnectionGoToAnotherWorker(t *testing.T) {
+	f := setup(t, "pool_max_conns=2")
+	task, busy := newTask[int](f), queen.NewWorker(f.pool, queen.Config{StopTimeout: -1})
+	pool := must(pgxpool.NewWithConfig(f.ctx, f.pool.Config()))(f)
+	defer pool.Close()
+	other := queen.NewWorker(pool, queen.Config{})
+	var begun, done atomic.Int64
+	task.Work(busy, func(ctx context.Context, _ queen.Job[int]) error {
+		begun.Add(1)
+		return errorOf(queen.StepTx(ctx, "a", func(ctx context.Context, _ pgx.Tx) (int, error) {
+			<-ctx.Done()
+			return 0, nil
+		}))
+	})
+	task.Work(other, func(_ context.Context, job queen.Job[int]) error {
+		equal(f, job.Attempt, 1)
+		done.Add(1)
+		return nil
+	})
+	must(task.EnqueueMany(f.ctx, f.pool, make([]int, 10)))(f)
+	ctx, stop := context.WithCancel(f.ctx)
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	defer stop()
+	workers.Go(func() { _ = busy.Run(ctx) })
+	f.until("the first worker has all jobs", func() bool { return begun.Load() >= 10 })
+	workers.Go(func() { _ = other.Run(ctx) })
+	// One has the connection, and two may wait for it.
+	f.until("the other worker has run the rest", func() bool { return done.Load() >= 7 })
 }
 
 func TestCompleteAndAck(t *testing.T) {

@@ -78,6 +78,9 @@ type source struct {
 	handlers        map[string]handler // By the type of job.
 	hasPlainHandler bool               // One of them needs no transaction.
 	batchSize       atomic.Int64       // How many events of a partition the next take may get.
+	// waiting counts its handlers that wait for a connection, and crowded says that one of them has given up lately.
+	waiting atomic.Int64
+	crowded atomic.Pointer[time.Time]
 }
 
 type handler struct {
