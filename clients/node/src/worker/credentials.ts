@@ -13,7 +13,7 @@ const IN_TEXT = [
 export const WITHHELD = { $queen: 'withheld' };
 
 export const isCredential = (name: unknown) => typeof name === 'string' && WHOLE_NAME.test(name);
-export const masked = (text: string) => IN_TEXT.reduce((rest, pattern) => rest.replace(pattern, '$1[withheld]$2'), text);
+export const masked = (text: string) => IN_TEXT.reduce((rest, it) => rest.replace(it, '$1[withheld]$2'), text);
 
 /** Takes JSON. Only texts go, so that a replay still sees which fields there are. */
 export function withhold(value: unknown, isSecret = false): unknown {
@@ -22,8 +22,8 @@ export function withhold(value: unknown, isSecret = false): unknown {
     return value && (isSecret || (text !== value && /^[\w+:]+:\/\/\S+$/.test(value))) ? WITHHELD : text;
   }
   if (typeof value !== 'object' || value === null) return value;
-  const pair = ([name, inner]: unknown[]): [unknown, unknown] => [
-    typeof name === 'string' ? masked(name) : withhold(name, isSecret), withhold(inner, isSecret || isCredential(name))];
+  const pair = ([key, inner]: unknown[]): [unknown, unknown] => [
+    typeof key === 'string' ? masked(key) : withhold(key, isSecret), withhold(inner, isSecret || isCredential(key))];
   if (!Array.isArray(value)) return Object.fromEntries(Object.entries(value).map(pair));
   return value.map((item) => (Array.isArray(item) && item.length === 2 ? pair(item) : withhold(item, isSecret)));
 }

@@ -58,10 +58,10 @@ def _saved(error: BaseException, errors: list[BaseException]) -> dict[str, Any]:
         message = str(error)
     line = describe(error).partition("\n")[0]
     # Python also keeps the arguments of __init__ in args, and makes the message of them.
-    for secret in [it for name, it in given.items() if is_credential(name) and type(it) is str and it]:
-        if any(it is secret for it in error.args):
-            given["args"] = tuple(Withheld() if it is secret else it for it in given["args"])
-            message, line = message.replace(secret, MASK), line.replace(secret, MASK)
+    secrets = {id(it): it for name, it in given.items() if is_credential(name) and type(it) is str and it}
+    for secret in [it for it in error.args if id(it) in secrets] if secrets else ():
+        given["args"] = tuple(Withheld() if id(it) in secrets else it for it in error.args)
+        message, line = message.replace(secret, MASK), line.replace(secret, MASK)
     message = storable(masked(message[:_LONGEST_FIELD]))
     members = inspect.getmembers(type(error), lambda it: isinstance(it, property) or inspect.isgetsetdescriptor(it))
     getters = [it for it, _ in members if not (it[0] == "_" or it in given or it in _BODIES or _CREDENTIALS.search(it))]

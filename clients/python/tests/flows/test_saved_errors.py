@@ -115,8 +115,8 @@ def test_an_error_keeps_enums_sets_getters_and_data(db):
 def test_credentials_are_withheld_at_every_depth(db):
     secrets = dict.fromkeys(RULES["withheld"], SECRET)
     nested = {"sent": [secrets], "credentials": {"all": {SECRET}}, "raw": [(b"Cookie", SECRET.encode())], "code": "no"}
-    error = Refused(**secrets, nested=nested, url=f"redis://:{SECRET}@cache", response=SimpleNamespace(status=401, body=nested))
-    error.__cause__ = Refused(headers=HEADERS)
+    error = Refused(**secrets, nested=nested, url=f"redis://:{SECRET}@cache")
+    error.__cause__ = Refused(headers=HEADERS, response=SimpleNamespace(status=401, text=json.dumps({"jwt": SECRET})))
     copy = replayed(db, error)
     assert copy.nested["code"] == "no" and copy.nested["sent"][0].keys() == secrets.keys() and copy.password
     assert "[withheld]" in repr(vars(copy))

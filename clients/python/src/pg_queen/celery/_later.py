@@ -73,8 +73,8 @@ def follow_if_apart(owner: Any, send: Send) -> None:
 
 def awaited_transaction(owner: Any) -> Any:
     """Returns SQLAlchemy's transaction whose commit a send that has not run yet waits for."""
-    engine = _engine_of(owner)
-    return owner.get_transaction() if _drivers.is_of_sqlalchemy(owner) and not (engine and autocommits(engine)) else None
+    is_sent = (engine := _engine_of(owner)) and autocommits(engine)
+    return owner.get_transaction() if _drivers.is_of_sqlalchemy(owner) and not is_sent else None
 
 
 def autocommits(bind: Any) -> bool:
