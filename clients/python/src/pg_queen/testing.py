@@ -243,11 +243,11 @@ async def _run_jobs(
 
 def _next_id(lease: HandlerLease) -> tuple[str | None, str]:
     """The group, and the id of the job or of the first message that is not done."""
-    return lease.handler.group, lease.taken.get("id") or lease.contents[min(lease.done, lease.size - 1)].id
+    return lease.handler.group, lease.taken.get("id") or lease.taken["ids"][min(lease.done, lease.size - 1)]
 
 
 def _attempts_in(lease: HandlerLease) -> int:
-    return lease.done + (lease.outcome not in (COMPLETED, UNSTARTED)) if lease.contents else 1
+    return lease.done + (lease.outcome not in (COMPLETED, UNSTARTED)) if "ids" in lease.taken else 1
 
 
 def _may_run_again(lease: HandlerLease) -> bool:

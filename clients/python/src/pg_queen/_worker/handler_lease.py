@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from itertools import repeat
+from collections.abc import Callable
 from time import monotonic
-from typing import Any, NamedTuple
 
 from .._app import Handler
 from .._own_commits import OwnCommits
@@ -18,22 +16,6 @@ from .protocol import Answer, Report, Taken
 _OFFSET_INTERVAL = 1.0
 
 
-class Content(NamedTuple):
-    """A log's message as the server sent it. It is decoded where its handler runs, so that a failure stays its own."""
-
-    id: str
-    idempotency_key: str | None
-    message: str | None
-    payload: str | None
-    headers: str | None
-
-
-def _contents(taken: Taken) -> list[Content]:
-    get: Callable[[str], Any] = taken.get
-    arrays = get("idempotency_keys"), get("messages"), get("payloads"), get("headers")
-    return list(map(Content, taken["ids"], *(array or repeat(None) for array in arrays)))
-
-
 class HandlerLease(Lease):
     run_step: RunStep | None = None
     test: Test | None = None
@@ -44,7 +26,6 @@ class HandlerLease(Lease):
     steps: Steps | None = None
     """Most jobs have none, so open_steps makes them on demand."""
 
-    contents: Sequence[Content] = ()
     size = 1
     done = 0
     """How many messages of a log are done. The outcome is that of the next one."""
@@ -68,7 +49,7 @@ class HandlerLease(Lease):
         self.subject: object = taken.get("id") or (handler, taken["partition"])
         """Equal for leases that must not run beside each other."""
         if "ids" in taken:
-            self.contents, self.size = _contents(taken), len(taken["ids"])
+            self.size = len(taken["ids"])
         self.commits = OwnCommits(taken.get("server_run"))
         self.cancelled = LazyEvent()
 
@@ -102,7 +83,7 @@ class HandlerLease(Lease):
     def report(self, outcome: Outcome) -> Report:
         kind, text, delay, _, _ = outcome
         report = self.new_report(kind)
-        if kind != "complete" and self.contents:
+        if kind != "complete" and "ids" in self.taken:
             report["offset"] = self.offset
         if committed := self.commits.to_json():  # after the offset, which a running handler may advance
             report["committed"] = committed

@@ -46,6 +46,7 @@ _LONGEST_REASON = 100_000
 _LARGEST_RESULT = 64 << 20
 
 _UNWRAPPED = nullcontext()
+_ARRAYS = "idempotency_keys", "messages", "payloads", "headers"
 _ENDS = {"waiting": WAITING, "lost": STEP_LOST, "stopped": STOPPED}
 
 
@@ -131,14 +132,14 @@ def _job(lease: HandlerLease, is_stopping: Callable[[], bool]) -> Job[Any]:
 
 
 def _log_message(lease: HandlerLease, index: int) -> Message[Any]:
-    handler, taken, content = lease.handler, lease.taken, lease.contents[index]
-    message = _message(handler, content.message, content.payload)
-    headers = from_json(content.headers) if content.headers else {}
+    """It is decoded where its handler runs, so that a failure stays its own. An array of only nulls is left out."""
+    handler, taken = lease.handler, lease.taken
+    get: Callable[[str], Any] = taken.get
+    key, text, payload, headers = [it[index] if (it := get(name)) else None for name in _ARRAYS]
     return Message(
-        queue=handler.queue, message=message, headers=headers, attempt=taken["attempt"], _cancelled=lease.cancelled,
-        node=lease.node, _id=content.id, _idempotency_key=content.idempotency_key or content.id, _token=taken["lease"],
-        _is_last=index == lease.size - 1, _codec=handler.codec,
-        _commits=lease.commits, group=taken["group"], partition=taken["partition"], offset=taken["offset"] + index,
+        handler.queue, _message(handler, text, payload), from_json(headers) if headers else {}, taken["attempt"],
+        lease.node, taken["ids"][index], key or taken["ids"][index], taken["lease"], lease.cancelled, handler.codec,
+        lease.commits, taken["group"], taken["partition"], taken["offset"] + index, index == lease.size - 1,
     )
 
 
@@ -278,6 +279,7 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
         return
     own_jobs.set(jobs)
     result, error = await _call(task, jobs, resolve)
+    own_jobs.set([])  # steps know their asyncio task, so its context would keep each job until a garbage collection
     results = [result]
     if task.handler.batch_size is not None:
         results, error = _results_of_batch(result, error, len(jobs))

@@ -95,6 +95,7 @@ class Runner:
         self._width = Width()
         self._threads: list[threading.Thread] = []
         self._coroutines: set[asyncio.Task[None]] = set()  # the loop itself keeps only weak references
+        self._returned: list[Task] = []  # on the event loop, and not yet finished
         self._unstarted: dict[Task, bool] = {}  # the thread that pops a task decides whether it runs
 
     def start(self, tasks: list[Task], busy: int) -> None:
@@ -211,15 +212,23 @@ class Runner:
     async def _handle_unless_recalled(self, task: Task) -> None:
         if self._unstarted.pop(task, False):
             await self._handle(task, awaited)
+        self._returned.append(task)
 
     def _finish_coroutine(self, task: Task, coroutine: asyncio.Task[None]) -> None:
         self._coroutines.discard(coroutine)
         self._unstarted.pop(task, False)
         task.cancel = None
-        if not coroutine.cancelled() and (error := coroutine.exception()):
+        if coroutine.cancelled():
+            self._returned.append(task)
+        elif error := coroutine.exception():
             log.error("could not handle %s", task.leases[0], exc_info=error)
-        self._slots.finish(task)
-        self._slots.offer_room()
+            self._returned.append(task)
+        returned, self._returned = self._returned, []
+        if returned:
+            with self._slots.lock:  # so that those of one turn of the event loop share a call
+                for it in returned:
+                    self._slots.finish(it)
+            self._slots.offer_room()
 
     def _get_loop(self) -> asyncio.AbstractEventLoop:
         with self._loop_lock:
