@@ -91,16 +91,15 @@ def _as_jsonb(parts: Parts) -> tuple[Any, list[list[str]]] | None:
     """Returns the body and the key orders that jsonb would forget, or None if it would change anything else."""
     if parts.content_type != _JSON or parts.headers.get("compression"):
         return None
-    objects: list[list[str]] = []
+    objects: list[dict[str, Any]] = []
 
-    def note(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        value = dict(pairs)
-        objects.append(list(value))
+    def note(value: dict[str, Any]) -> dict[str, Any]:
+        objects.append(value)
         return value
 
     try:
         text = parts.body if isinstance(parts.body, str) else parts.body.decode()
-        value = json.loads(text, object_pairs_hook=note, parse_float=_exact_float, parse_constant=_no_constant)
+        value = json.loads(text, object_hook=note, parse_float=_exact_float, parse_constant=_no_constant)
         if ("\\u" in text or not text.isascii()) and _is_refused(to_json(value)):
             return None
     except (ValueError, RecursionError):
@@ -110,7 +109,7 @@ def _as_jsonb(parts: Parts) -> tuple[Any, list[list[str]]] | None:
             return None
         objects.pop()  # the canvas, whose order means nothing
     orders: dict[frozenset[str], list[str]] = {}
-    for keys in objects:
+    for keys in map(list, dict.fromkeys(map(tuple, objects))):
         if len(keys) > 1 and orders.setdefault(frozenset(keys), keys) != keys:
             return None
     return value, [keys for keys in orders.values() if keys != sorted(keys, key=lambda key: (len(key.encode()), key))]

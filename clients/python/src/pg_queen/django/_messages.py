@@ -112,37 +112,37 @@ def decode_result(result: Any) -> Any:
 def _key_orders(value: Any) -> list[list[str]] | None:
     """Returns the keys of the dictionaries that jsonb would reorder, or None if it would lose more than that."""
     orders: dict[frozenset[str], list[str]] = {}
-
-    def all_fit(items: Iterable[Any]) -> bool:
-        for item in items:
-            if isinstance(item, str):
-                fits = not _UNSTORABLE.search(item)
-            elif isinstance(item, float):
-                # jsonb has no NaN and no negative zero, and it turns 1e+16 into an integer.
-                fits = abs(item) < 1e16 and (item != 0 or math.copysign(1, item) > 0)
-            elif isinstance(item, dict):
-                keys = list(item)
-                fits = orders.setdefault(frozenset(keys), keys) == keys and all_fit(["".join(keys), *item.values()])
-            else:
-                fits = not isinstance(item, list) or all_fit(item)
-            if not fits:
-                return False
-        return True
-
-    if not all_fit([value]):
+    if not _all_fit([value], orders):
         return None
     return [keys for keys in orders.values() if keys != sorted(keys, key=lambda key: (len(key.encode()), key))]
 
 
+def _all_fit(items: Iterable[Any], orders: dict[frozenset[str], list[str]]) -> bool:
+    for item in items:
+        if isinstance(item, str):
+            fits = not _UNSTORABLE.search(item)
+        elif isinstance(item, float):
+            # jsonb has no NaN and no negative zero, and it turns 1e+16 into an integer.
+            fits = abs(item) < 1e16 and (item != 0 or math.copysign(1, item) > 0)
+        elif isinstance(item, dict):
+            is_in_order = orders.setdefault(frozenset(keys := list(item)), keys) == keys
+            fits = is_in_order and _all_fit(["".join(keys), *item.values()], orders)
+        else:
+            fits = not isinstance(item, list) or _all_fit(item, orders)
+        if not fits:
+            return False
+    return True
+
+
 def _reorder(value: Any, orders: list[list[str]]) -> Any:
     by_keys = {frozenset(keys): keys for keys in orders}
+    return _restore(value, by_keys) if by_keys else value
 
-    def restore(item: Any) -> Any:
-        if isinstance(item, list):
-            return [it if type(it) in _PLAIN else restore(it) for it in item]
-        if isinstance(item, dict):
-            keys = by_keys.get(frozenset(item), item)
-            return {key: it if type(it := item[key]) in _PLAIN else restore(it) for key in keys}
-        return item
 
-    return restore(value) if by_keys else value
+def _restore(item: Any, by_keys: dict[frozenset[str], list[str]]) -> Any:
+    if isinstance(item, list):
+        return [it if type(it) in _PLAIN else _restore(it, by_keys) for it in item]
+    if isinstance(item, dict):
+        keys = by_keys.get(frozenset(item), item)
+        return {key: it if type(it := item[key]) in _PLAIN else _restore(it, by_keys) for key in keys}
+    return item
