@@ -40,7 +40,7 @@ def as_task(function: object) -> Any:
     return tasks.task(backend.exactly_once(function) if FEATURE == "once" else function)
 
 
-@as_task  # type: ignore[misc]
+@as_task
 def task(order: int, items: object) -> None:
     if FEATURE in ("insert", "once"):
         insert(order)

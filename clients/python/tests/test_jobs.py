@@ -1,8 +1,10 @@
 import asyncio
 import contextvars
 import enum
+import gc
 import sys
 import threading
+import weakref
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 
@@ -338,6 +340,20 @@ def test_a_middleware_can_swallow_the_refusal_of_an_inner_one(db, q, jobs, drain
     job_id = pg_queen.enqueue(db, q.name, 1)
     drain()
     assert pg_queen.get_job(db, q.name, job_id).state == "completed"
+
+
+def test_an_async_job_is_freed_without_a_garbage_collection(db, q, jobs, drain, request):
+    handled = []
+
+    @jobs.work(q.name)
+    async def handle(job):
+        handled.append(weakref.ref(job))
+
+    pg_queen.enqueue_many(db, q.name, [1, 2, 3])
+    gc.disable()
+    request.addfinalizer(gc.enable)
+    drain()
+    assert [job() for job in handled] == [None] * 3
 
 
 def test_middleware_wraps_plain_and_async_handlers_in_order(db, q, other, jobs, drain):

@@ -37,6 +37,15 @@ class ConsumerTests(TransactionTestCase):
         self.assertEqual(sorted(Note.objects.values_list("text", flat=True)), expected)
         self.assertEqual({conn.connection for conn in kept}, {None})
 
+    def test_a_bulk_push_keeps_what_an_array_must_escape(self):
+        self.addCleanup(sql, "SELECT queen.drop_queue('sales')")
+        sent, seen = ['"a", {b}', "back\\slash\\", "it's 100%s", "NULL", None, b"\\\0", {"é": "\n"}], []
+        pg_queen.push_many(connection, "sales", sent)
+        app = pg_queen.App(f"dbname={connection.settings_dict['NAME']}")
+        app.consume("sales")(lambda event: seen.append(event.message))
+        pg_queen.Worker(app, burst=True).run()
+        self.assertEqual(seen, sent)
+
     def test_exactly_once_refuses_a_handlers_write_to_another_database(self):
         self.addCleanup(sql, "SELECT queen.drop_queue('sales')")
         app = pg_queen.App(f"dbname={connection.settings_dict['NAME']}")
