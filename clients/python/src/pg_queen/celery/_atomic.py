@@ -46,12 +46,12 @@ class Sent:
     task_id: str
     database: Database
     xid: str | None = None
-    kept_in: Callable[[], Any] | None = None
-    """A weak reference to SQLAlchemy's transaction, if the statement waits for its commit."""
+    is_held_back: Callable[[], bool] = bool
+    """Does the statement still wait for SQLAlchemy's commit?"""
 
     def is_uncommitted(self) -> bool:
         if not self.xid:
-            return bool(self.kept_in and getattr(self.kept_in(), "is_active", False))
+            return self.is_held_back()
         with suppress(Exception):  # the wait itself reports an outage
             return self.database.execute(_calls.is_in_progress(self.xid))
         return False

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakKeyDictionary, WeakSet, ref
 
 from .. import _drivers, _sqlalchemy
 from .._calls import Call
@@ -71,10 +71,14 @@ def follow_if_apart(owner: Any, send: Send) -> None:
     _waiting.setdefault(_innermost(owner), []).append(lambda: _has_queen.get(engine) or send())
 
 
-def awaited_transaction(owner: Any) -> Any:
-    """Returns SQLAlchemy's transaction whose commit a send that has not run yet waits for."""
-    is_sent = (engine := _engine_of(owner)) and autocommits(engine)
-    return owner.get_transaction() if _drivers.is_of_sqlalchemy(owner) and not is_sent else None
+def watch(owner: Any) -> Callable[[], bool]:
+    """Returns a test of whether a send still waits for the owner's commit. It keeps no connection alive."""
+    if not (engine := _engine_of(owner)):
+        return lambda: True  # the commit runs its statement
+    if autocommits(engine) or not owner.in_transaction():
+        return lambda: False
+    transaction = ref(owner.get_transaction())
+    return lambda: getattr(transaction(), "is_active", False)
 
 
 def autocommits(bind: Any) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 import warnings
-import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -98,8 +97,8 @@ def send_in(conn: Any, database: Database, call: Call[Any], sent: _atomic.Sent |
         _later.execute_unless_apart(owner, call)
     _later.follow_if_apart(owner, apart)
     if sent:
-        if not sent.xid and (transaction := _later.awaited_transaction(owner)):
-            sent.kept_in = weakref.ref(transaction)
+        if not sent.xid and _drivers.is_of_sqlalchemy(owner):
+            sent.is_held_back = _later.watch(owner)
         _atomic.note_sent(sent)
 
 
