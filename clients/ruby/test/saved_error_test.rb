@@ -80,7 +80,8 @@ class SavedErrorTest < QueenTest
     secrets = RULES["withheld"].index_with("hush")
     kept = RULES["kept"].index_with("text")
     details = { sent: [secrets.merge(kept).with_indifferent_access], raw: [%w[Cookie hush]], url: "redis://:hush@cache",
-                texts: RULES["texts"].keys, problems: { password: [:too_short] } }
+                texts: RULES["texts"].keys, problems: { password: [:too_short] },
+                headers: Class.new(Hash) { def merge(_) = self }["Authorization" => "hush"] }
     error = Detailed.new(details)
     { **secrets, **kept, secrets: Set["hush"] }.each { |name, value| error.instance_variable_set("@#{name}", value) }
     copy = both_runs(:itself.to_proc) { raise error.exception("bad password=hush") }.last

@@ -107,6 +107,9 @@ def _tagged(value: Any, errors: list[BaseException], is_secret: bool) -> object:
         return _tag("bytes", masked(value.decode("latin-1")).encode("latin-1").hex())
     if isinstance(value, dict):
         return _tag("pairs", _tagged([list(it) for it in value.items()], errors, is_secret))
+    if isinstance(value, tuple) and (names := getattr(value, "_fields", None)):
+        named = zip(names, value, strict=True)
+        return _tag("tuple", [_tagged(it, errors, is_secret or is_credential(name)) for name, it in named])
     for kind in tuple, set, frozenset:
         if isinstance(value, kind):
             return _tag(kind.__name__, _tagged(list(value), errors, is_secret))

@@ -5,6 +5,7 @@ import enum
 import json
 import threading
 import urllib.request
+from collections import namedtuple
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from types import SimpleNamespace
@@ -116,6 +117,7 @@ def test_credentials_are_withheld_at_every_depth(db):
     secrets = dict.fromkeys(RULES["withheld"], SECRET)
     nested = {"sent": [secrets], "credentials": {"all": {SECRET}}, "raw": [(b"Cookie", SECRET.encode())], "code": "no"}
     error = Refused(**secrets, nested=nested, url=f"redis://:{SECRET}@cache")
+    error.login = namedtuple("Login", "user password")("ann", SECRET)
     error.__cause__ = Refused(headers=HEADERS, response=SimpleNamespace(status=401, text=json.dumps({"jwt": SECRET})))
     copy = replayed(db, error)
     assert copy.nested["code"] == "no" and copy.nested["sent"][0].keys() == secrets.keys() and copy.password

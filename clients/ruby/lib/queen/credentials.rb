@@ -20,7 +20,7 @@ module Queen
         value = value.to_h if defined?(ActionController::Parameters) && value.is_a?(ActionController::Parameters)
         case value
         when String then withhold_text(value, secret)
-        when Hash then value.merge(value) { |key, inner| withhold(inner, secret || name?(key)) }
+        when Hash then withhold_pairs(value, secret)
         when Array then value.map { _1.is_a?(Array) && _1.size == 2 ? pair(*_1, secret) : withhold(_1, secret) }
         else value
         end
@@ -29,6 +29,12 @@ module Queen
       private
 
       def pair(key, inner, secret) = [withhold(key, false), withhold(inner, secret || name?(key))]
+
+      # A subclass, such as Faraday's headers, may ignore the block of merge.
+      def withhold_pairs(hash, secret)
+        plain = hash.to_a.to_h { pair(_1, _2, secret) }
+        hash.is_a?(ActiveSupport::HashWithIndifferentAccess) ? plain.with_indifferent_access : plain
+      end
 
       def withhold_text(text, secret)
         masked = mask(text)
