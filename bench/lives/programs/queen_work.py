@@ -14,7 +14,7 @@ from pathlib import Path
 import psycopg
 
 FEATURE, TO_URL = os.environ["FEATURE"], sys.argv[1] == "url"
-ITEMS = json.loads(Path(f"{os.environ['BYTES']}.json").read_text())
+ITEMS = Path(f"{os.environ['BYTES']}.json").read_text()
 NAMES = [f"job {n}" for n in range(19)]
 PROGRAM = ["dd", "of=handled", "bs=200k", "iflag=fullblock", "oflag=append", "conv=notrunc", "status=none"]
 TAKE = "SELECT message_id, receipt, message::text FROM queen.dequeue_many('q', 10, NULL, '1 s', %s, %s)"
@@ -68,18 +68,20 @@ def start() -> int:
 
 
 def fill(first: int, count: int) -> None:
-    messages = [{"order": n, "items": ITEMS} for n in range(first, first + count)]
+    messages = [f'{{"order": {n}, "items": {ITEMS}}}' for n in range(first, first + count)]
     with psycopg.connect() as conn:
         if FEATURE == "events":
-            conn.execute("SELECT queen.push_many('events', %s, %s)", [
-                list(map(json.dumps, messages)), [f"customer-{n % 10_000}" for n in range(first, first + count)]])
+            partitions = [f"customer-{n % 10_000}" for n in range(first, first + count)]
+            conn.execute("SELECT queen.push_many('events', %b, %b)", [messages, partitions])
         elif FEATURE == "flows":
-            links = [*({"name": name} for name in NAMES), {"needs": NAMES}]
+            links: list[dict[str, object]] = [{"name": name} for name in NAMES]
+            links.append({"needs": NAMES})
             for n in range(0, count, 20):
-                jobs = [{"queue": "q", "message": message, **link} for message, link in zip(messages[n:n + 20], links)]
+                jobs = [{"queue": "q", "message": json.loads(message), **link}
+                        for message, link in zip(messages[n:n + 20], links)]
                 conn.execute("SELECT queen.enqueue_flow(%s)", [json.dumps(jobs)])
         else:
-            conn.execute("SELECT queen.enqueue_array('q', %s)", [list(map(json.dumps, messages))])
+            conn.execute("SELECT queen.enqueue_array('q', %b)", [messages])
 
 
 def wait(count: int) -> list[int]:
