@@ -145,7 +145,7 @@ before_alter(Change *change, AlterTableStmt *statement)
 	const LOCKMODE mode = AlterTableGetLockLevel(statement->cmds);
 	const ListCell *cell;
 
-	if (statement->objtype == OBJECT_TYPE)
+	if (mode == AccessExclusiveLock)
 		lock_users_of_row_type(table_named(statement->relation));
 	change->table = AlterTableLookupRelation(statement, mode);
 	if (mode == AccessExclusiveLock)

@@ -149,7 +149,7 @@ void
 before_rename(Change *change, const RangeVar *relation, ObjectType type, const char *old_name)
 {
 	change->renames = true;
-	if (type == OBJECT_ATTRIBUTE)
+	if (type == OBJECT_ATTRIBUTE || type == OBJECT_COLUMN)
 		lock_users_of_row_type(table_named(relation));
 	if (relation != nullptr)
 		watch_table(change, table_named(relation));

@@ -76,16 +76,17 @@ $migration->query_safe('SELECT 1');
 settle('t');
 is_complete('t', 'a row that is inserted while its label is renamed is sent again too');
 
-for ('ADD ATTRIBUTE more int', 'RENAME ATTRIBUTE more TO most')
+sql('CREATE TABLE shape (m mood); ALTER TABLE t ADD r shape');
+for ('TYPE pair ADD ATTRIBUTE more int', 'TYPE pair RENAME ATTRIBUTE more TO most', 'TABLE shape ADD more int', 'TABLE shape RENAME more TO most')
 {
 	# a new session must lock the type to read it
 	my $newcomer = background($node);
 
 	$newcomer->query_safe('BEGIN; LOCK t IN ROW EXCLUSIVE MODE');
-	$migration->query_until(qr/sent/, "\\echo sent\nALTER TYPE pair $_;\n");
+	$migration->query_until(qr/sent/, "\\echo sent\nALTER $_;\n");
 	wait_for_sql($node, q{SELECT true FROM pg_locks WHERE relation = 't'::regclass AND NOT granted}, 'the type to wait for the writer');
-	is(sql(q{SELECT count(*) FROM pg_locks WHERE relation = 'pair'::regclass}), 0, "$_ waits without a lock that the writer needs");
-	$newcomer->query_safe('UPDATE t SET p.m = NULL WHERE id = 1; COMMIT');
+	is(sql(q{SELECT count(*) FROM pg_locks WHERE relation IN ('pair'::regclass, 'shape'::regclass)}), 0, "$_ waits without a lock that the writer needs");
+	$newcomer->query_safe('UPDATE t SET p.m = NULL, r.m = NULL WHERE id = 1; COMMIT');
 	$newcomer->quit;
 	events('t');
 	$migration->query_safe('SELECT 1');
