@@ -15,8 +15,6 @@ module Queen
       # Seconds for which a free slot waits for others, so that they share a call. Even empty jobs take a third of a
       # millisecond each in Rails, and one after the other.
       MOMENT = 0.002
-      # Seconds that a call which is likely to find messages gets to end without a wake.
-      PROMPT_ANSWER = 0.005
       # Seconds without a round after which the loop counts as stuck. That is more than the deadlines of a round allow.
       STUCK_AFTER = 300
 
@@ -30,7 +28,7 @@ module Queen
         @prefetched = Prefetched.new(settings, sources, slots)
         @answers = Answers.new
         @held = Set.new.compare_by_identity
-        @take = @seen = @due_at = @patient_until = 0
+        @take = @seen = @due_at = 0
         @more = @calling = @freed = @stopping = @leaving = false
         @lock = Monitor.new
         @due = @lock.new_cond
@@ -56,7 +54,7 @@ module Queen
           next if time >= @due_at
 
           @due_at = time
-          @calling ? @waker.wake_at([time, @patient_until].max) : @due.signal
+          @calling ? @waker.wake_at(time) : @due.signal
         end
       end
 
@@ -123,9 +121,7 @@ module Queen
         reports = @held.to_h { |lease| [lease, lease.report] }.compact
         request = { seconds: timeout, slots: @prefetched.spare_slots, ahead: @prefetched.room, take: @take += 1,
                     seen: @seen, state:, burst: @burst && @held.all?(&:finished?) }
-        full = request[:slots].zero? && request[:ahead].zero?
-        @patient_until = @more && !full ? now + PROMPT_ANSWER : 0
-        @more = full
+        @more = request[:slots].zero? && request[:ahead].zero?
         @freed = false
         @calling = true
         @waker.wake_at(@due_at = [@server.due_at, *@held.map(&:news_at)].min)
