@@ -1,4 +1,5 @@
 // What the guide's consumer for Go leaves to the application: it pushes a sale, and runs a worker.
+// The name of its folder keeps the go command from building it without that code.
 package main
 
 import (
