@@ -65,6 +65,7 @@ verdict "all files name the version of queen.control" "$(
 	for f in docs/reference/node.md clients/node/README.md; do has "$f" "pg-queen-$version."; done
 )"
 
+verdict "the manual has at most 72,000 words" "$(cat docs/*.md docs/*/*.md | LC_ALL=C.UTF-8 wc -w | awk '$1 > 72000')"
 verdict "the guide has at most 18,000 words" "$(cat docs/guide/*.md | LC_ALL=C.UTF-8 wc -w | awk '$1 > 18000')"
 
 perl tools/lint_sql.pl --self-test || failed=1

@@ -1,6 +1,6 @@
 """Steps in the Python library.
 
-PARTS=regex picks from "cost" and "calls". docs/benchmarks.md has the method.
+PARTS=regex picks from "cost" and "calls".
 """
 import re
 import sys
