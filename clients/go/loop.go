@@ -256,16 +256,11 @@ func (l *loop) offer() int {
 		own := limit{sourceName: s.sourceName}
 		most := l.config.Queues[s.Queue].Slots
 		// More would only wait for a connection, and keep other queues from their slots and other workers from the jobs.
-		if !s.hasPlainHandler {
+		if at := s.crowded.Load(); !s.hasPlainHandler || at != nil && time.Since(*at) < time.Minute {
 			most = min(cmp.Or(most, l.config.Slots), 2*cap(l.transactions))
 		}
-		room := most - l.load[s]
-		if at := s.crowded.Load(); at != nil && time.Since(*at) < time.Minute {
-			most = cmp.Or(most, l.config.Slots)
-			room = min(most-l.load[s], max(2*cap(l.transactions)-int(s.waiting.Load()), 0))
-		}
 		if most > 0 {
-			own.Slots = new(min(room, maxSlots))
+			own.Slots = new(min(max(most-l.load[s], 0), maxSlots))
 			l.more = l.more || *own.Slots == 0
 		}
 		if s.Group != "" {

@@ -52,8 +52,6 @@ func (d *lease) admit(ctx context.Context, mayLeave bool) (release func(), err e
 	if d.host.test != nil {
 		return func() {}, nil
 	}
-	d.source.waiting.Add(1)
-	defer d.source.waiting.Add(-1)
 	var patience <-chan time.Time
 	if mayLeave {
 		patience = time.After(3 * time.Second)

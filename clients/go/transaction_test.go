@@ -113,7 +113,9 @@ func TestJobsThatGetNoConnectionGoToAnotherWorker(t *testing.T) {
 	other := queen.NewWorker(pool, queen.Config{})
 	var begun, done atomic.Int64
 	task.Work(busy, func(ctx context.Context, _ queen.Job[int]) error {
-		begun.Add(1)
+		if begun.Add(1) > 10 {
+			<-ctx.Done() // This is work before the step, which must count too.
+		}
 		return errorOf(queen.StepTx(ctx, "a", func(ctx context.Context, _ pgx.Tx) (int, error) {
 			<-ctx.Done()
 			return 0, nil
@@ -130,10 +132,10 @@ func TestJobsThatGetNoConnectionGoToAnotherWorker(t *testing.T) {
 	defer workers.Wait()
 	defer stop()
 	workers.Go(func() { _ = busy.Run(ctx) })
-	f.until("the first worker has all jobs", func() bool { return begun.Load() >= 10 })
+	f.until("the first worker has taken a job again", func() bool { return begun.Load() > 10 })
 	workers.Go(func() { _ = other.Run(ctx) })
-	// One has the connection, and two may wait for it.
-	f.until("the other worker has run the rest", func() bool { return done.Load() >= 7 })
+	// One has the connection, and the first worker may hold one more.
+	f.until("the other worker has run the rest", func() bool { return done.Load() >= 8 })
 }
 
 func TestCompleteAndAck(t *testing.T) {

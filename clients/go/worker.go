@@ -78,8 +78,7 @@ type source struct {
 	handlers        map[string]handler // By the type of job.
 	hasPlainHandler bool               // One of them needs no transaction.
 	batchSize       atomic.Int64       // How many events of a partition the next take may get.
-	// waiting counts its handlers that wait for a connection, and crowded says that one of them has given up lately.
-	waiting atomic.Int64
+	// crowded is when one of its handlers last gave up waiting for a connection.
 	crowded atomic.Pointer[time.Time]
 }
 
