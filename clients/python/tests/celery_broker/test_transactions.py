@@ -16,7 +16,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from workers import jobs, unique
 
 from pg_queen import Error
-from pg_queen.celery import using
+from pg_queen.celery import _atomic, using
 from pg_queen.celery.testing import run_tasks
 
 
@@ -196,6 +196,17 @@ def test_a_wait_is_refused_until_the_commit(awaited, url):
             second = awaited()
             both = celery.result.ResultSet([first, second], app=first.app)
             assert list(map(outcome_of_wait, [first, second, both])) == ["waits", "refused", "refused"]
+
+
+def test_a_send_may_come_while_a_wait_is_checked(awaited):
+    class Interrupting(str):
+        def __hash__(self):
+            awaited()  # as a thread does that shares the context
+            return 0
+
+    with psycopg.connect() as conn, using(conn):
+        _atomic.note_sent(_atomic.Sent("other", Interrupting(), None))
+        assert outcome_of_wait(awaited()) == "refused"
 
 
 def test_a_wait_is_refused_in_the_thread_of_a_request(awaited):

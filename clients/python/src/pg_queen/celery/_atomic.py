@@ -122,7 +122,7 @@ def _wait(original: Callable[..., Any], result: Any, *args: Any, **kwargs: Any) 
         if (mark := _uncommitted.get(task_id)) and not mark.is_committed and mark.thread == get_ident():
             raise NotCommitted(f"task {mark.name} starts only when this transaction commits: {_WAY_OUT}")
     ids = set(_ids(result)) if _sent.get(None) else ()
-    for sent in {it.xid: it for it in _sent.get(()) if it.task_id in ids}.values():
+    for sent in {it.xid: it for it in list(_sent.get(())) if it.task_id in ids}.values():  # other threads append
         if sent.is_uncommitted() and not result.ready():  # run_tasks runs it in a test's transaction
             way_out = "commit first, or send it inside using(None)"
             raise NotCommitted(f"task {sent.name} starts only when this transaction commits: {way_out}")
