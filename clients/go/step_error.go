@@ -100,13 +100,16 @@ var aliases = []error{
 const secretName = `(?:(?:passw|passphrase|secret|credential|cookie)[\w-]{0,30}|auth(?:orization)?(?:[_-]?header)?|token|jwt|pwd|dsn` +
 	`|conn(?:ection)?_?string|(?:api|access|private|signing|encryption)[_-]?key)`
 
-var secretField = regexp.MustCompile(`(?i)(` + secretName + `|url)$`)
+// secretField also matches URLs, and all of an authorization but its id.
+var secretField = regexp.MustCompile(`(?i)(` + secretName + `|url|authorization\w*(?:[^d]|[^i]d))$`)
 
 var secretsInText = []*regexp.Regexp{
 	regexp.MustCompile(`(://[^\s/:@]*:)[^\s/"']+(@)`),
+	regexp.MustCompile(`(?i)(https?://)[^\s/"'?#]+(@)`),
+	regexp.MustCompile(`(?i)(` + secretName + `["']?\s?(?:=>|[:=])\s?b?")(?:[^"\\]|\\.)+`),
+	regexp.MustCompile(`(?i)(` + secretName + `["']?\s?(?:=>|[:=])\s?b?')(?:[^'\\]|\\.)+`),
+	regexp.MustCompile(`(?i)(authorization["']?[:=]\W{0,3}(?:bearer|basic) )[\w.~+/=-]+`),
 	regexp.MustCompile(`(?i)((?:` + secretName + `|[?&](?:key|sig)|signature)=)[^\s&"'\\>]+`),
-	regexp.MustCompile(`(?i)(` + secretName + `["']?\s?(?:=>|[:=])\s?")(?:[^"\\]|\\.)+`),
-	regexp.MustCompile(`(?i)(` + secretName + `["']?\s?(?:=>|[:=])\s?')(?:[^'\\]|\\.)+`),
 }
 
 func masked(text string) string {
@@ -116,10 +119,12 @@ func masked(text string) string {
 	return text
 }
 
+// hasSecret looks at the texts in a value, at its bytes, which are base64 by now, and at its JSON, which may be raw.
 func hasSecret(encoded []byte) bool {
 	var value any
-	_ = json.Unmarshal(encoded, &value)
-	text := fmt.Sprint(value)
+	var body []byte
+	_, _ = json.Unmarshal(encoded, &value), json.Unmarshal(encoded, &body)
+	text := fmt.Sprintf("%v\n\n%s\n\n%s", value, body, encoded)
 	return masked(text) != text
 }
 

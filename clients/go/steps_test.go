@@ -2,6 +2,7 @@ package queen_test
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -227,8 +228,10 @@ func TestASavedErrorHasNoCredentials(t *testing.T) {
 		Texts          map[string]string
 	}
 	equal(f, json.Unmarshal(must(os.ReadFile("../../test/clients/credentials.json"))(f), &rules), nil)
-	var all []error
-	var wanted []string
+	body := []byte(`{"access_token":"hunter2"}`)
+	all := []error{detailedError{"no", body}, detailedError{"no", json.RawMessage(body)}, detailedError{"no", []byte("fine")}}
+	wanted := []string{base64.StdEncoding.EncodeToString([]byte("fine"))}
+	rules.Withheld = append(rules.Withheld, "AuthorizationCode", "AuthorizationValue")
 	for value, names := range map[string][]string{"hunter2": rules.Withheld, "text": rules.Kept} {
 		for _, name := range names {
 			detail := reflect.New(reflect.StructOf([]reflect.StructField{{Name: "X" + name, Type: reflect.TypeFor[string]()}})).Elem()
@@ -247,7 +250,7 @@ func TestASavedErrorHasNoCredentials(t *testing.T) {
 		return do(ctx, &notes{}, "b", nil)
 	})
 	saved := f.text("SELECT result::text FROM queen.list_steps('@', $1) WHERE kind = 'failure'", job.ID)
-	equal(f, strings.Contains(saved, "hunter2"), false)
+	equal(f, strings.Contains(saved, "hunter2") || strings.Contains(saved, base64.StdEncoding.EncodeToString(body)), false)
 	for _, part := range wanted {
 		equal(f, strings.Contains(saved, part), true)
 	}

@@ -470,6 +470,13 @@ test('a saved error withholds credentials at every depth, and a replay cannot re
   }
 });
 
+test('a saved error keeps the messages of validation', async () => {
+  const [problems, others] = [{ password: rules.messages }, rules['no messages'].map((auth) => ({ auth }))];
+  const { error, json } = await replayed(() => fail(Object.assign(new Error('no'), { problems, others })));
+  assert.deepEqual(error.problems, problems);
+  assert.doesNotMatch(json, /hunter/);
+});
+
 test('a replay that reads a credential makes a dead letter', () => simulate(async (job) => {
   const error = await job.step('charge', () => fail(Object.assign(new Error('no'), { token: 'a' }))).catch((it) => it);
   await job.sleep('nap', '1 day');

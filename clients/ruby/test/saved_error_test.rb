@@ -95,6 +95,23 @@ class SavedErrorTest < QueenTest
     end
   end
 
+  test "messages of validation are kept, but no credential in a symbol or key" do
+    kept = [{ password: RULES["messages"] }, { password: [{ error: :too_short, count: 6 }] }]
+    others = [{ token: :hush, "a?token=hush": 1 }, { "a?token=hush" => 1 }, *RULES["no messages"].map { { auth: _1 } }]
+    copy = both_runs(:details.to_proc) { raise Detailed, { kept:, others: } }.last
+    assert_equal kept, copy[:kept]
+    assert_no_match(/hush|hunter/, copy.fetch(:others).inspect)
+  end
+
+  test "a field that is too large is not searched" do
+    searches = 0
+    TracePoint.new(:call) { searches += 1 if _1.method_id == :mask }.enable do
+      assert_equal({ value: nil }, Queen.const_get(:StepField).dump(:@rows, ["x" * 1000] * 101))
+      Queen.const_get(:StepField).dump(:@rows, "x")
+    end
+    assert_equal 1, searches
+  end
+
   test "other objects are neither saved nor asked" do
     seen = @seen
     card = Class.new { attr_accessor :number }.new.tap { _1.number = "hush" }

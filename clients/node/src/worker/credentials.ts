@@ -7,9 +7,13 @@ const NAME = String.raw`(?:(?:passw|passphrase|secret|credential|cookie)[\w-]{0,
 const WHOLE_NAME = new RegExp(`${NAME}$`, 'i');
 const IN_TEXT = [
   String.raw`(://[^\s/:@]*:)[^\s/"']+(@)`,
+  String.raw`(https?://)[^\s/"'?#]+(@)`,
+  ...['"', "'"].map((quote) => String.raw`(${NAME}["']?\s?(?:=>|[:=])\s?b?${quote})(?:[^${quote}\\]|\\.)+()`),
+  String.raw`(authorization["']?[:=]\W{0,3}(?:bearer|basic) )[\w.~+/=-]+()`,
   String.raw`((?:${NAME}|[?&](?:key|sig)|signature)=)[^\s&"'\\>]+()`,
-  ...['"', "'"].map((quote) => String.raw`(${NAME}["']?\s?(?:=>|[:=])\s?${quote})(?:[^${quote}\\]|\\.)+()`),
 ].map((pattern) => new RegExp(pattern, 'gi'));
+/** Validation lists sentences under a field's name. Headers, cookies and keys have spaces too, but are none. */
+const NO_SENTENCE = /^[^ ]*$|^(?:bearer|basic) |[=\n]|[a-z]\d|[a-z]{24}/i;
 export const WITHHELD = { $queen: 'withheld' };
 
 export const isCredential = (name: unknown) => typeof name === 'string' && WHOLE_NAME.test(name);
@@ -25,6 +29,7 @@ export function withhold(value: unknown, isSecret = false): unknown {
   const pair = ([key, inner]: unknown[]): [unknown, unknown] => [
     typeof key === 'string' ? masked(key) : withhold(key, isSecret), withhold(inner, isSecret || isCredential(key))];
   if (!Array.isArray(value)) return Object.fromEntries(Object.entries(value).map(pair));
+  if (isSecret && value.every((it) => typeof it === 'string' && !NO_SENTENCE.test(it))) return withhold(value);
   return value.map((item) => (Array.isArray(item) && item.length === 2 ? pair(item) : withhold(item, isSecret)));
 }
 

@@ -15,14 +15,22 @@ _NAME = (
 )
 _IN_TEXT = (
     r"(://[^\s/:@]*:)[^\s/\"']+(@)",
+    r"(https?://)[^\s/\"'?#]+(@)",
+    *(rf"({_NAME}[\"']?\s?(?:=>|[:=])\s?b?{quote})(?:[^{quote}\\]|\\.)+()" for quote in "\"'"),
+    r"(authorization[\"']?[:=]\W{0,3}(?:bearer|basic) )[\w.~+/=-]+()",
     rf"((?:{_NAME}|[?&](?:key|sig)|signature)=)[^\s&\"'\\>]+()",
-    *(rf"({_NAME}[\"']?\s?(?:=>|[:=])\s?{quote})(?:[^{quote}\\]|\\.)+()" for quote in "\"'"),
 )
+_NO_SENTENCE = re.compile(r"^[^ ]*$|^(?:bearer|basic) |[=\n]|[a-z]\d|[a-z]{24}", re.I)
 
 
 def is_credential(name: object) -> bool:
     text = name.decode("latin-1") if type(name) is bytes else name
     return issubclass(type(text), str) and bool(re.search(f"{_NAME}$", str(text), re.I))
+
+
+def are_messages(items: list[Any]) -> bool:
+    """Validation lists sentences under a field's name. Headers, cookies and keys have spaces too, but are none."""
+    return all(issubclass(type(it), str) and not _NO_SENTENCE.search(it) for it in items)
 
 
 def masked(text: str) -> str:
@@ -36,7 +44,7 @@ def is_url_with_credential(text: str) -> bool:
 
 
 class Withheld:
-    """Stands for a credential in a replay. It is true, as the text was, and any other use makes a dead letter."""
+    """Stands for a credential in a replay. It is true, as the text was, and any other use raises."""
 
     def _refuse(self, *_: Any) -> NoReturn:
         raise Fail("a replay has used a credential in a step's error, which is not saved: read it inside the step")

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 from uuid import UUID
 from wsgiref.headers import Headers
 
-from ._credentials import MASK, Withheld, is_credential, is_url_with_credential, masked
+from ._credentials import MASK, Withheld, are_messages, is_credential, is_url_with_credential, masked
 from ._encoding import to_json
 from ._values import READERS, TAG, TYPES, tagged, untagged
 from .errors import EncodeError, describe, storable
@@ -79,6 +79,8 @@ def _fields(given: Iterable[tuple[str, object]], errors: list[BaseException] | N
     for name, value in given:
         with suppress(Exception):
             if issubclass(type(value), _SCALARS if errors is None else (*_SCALARS, *_CONTAINERS)):
+                if _length(value) > _LONGEST_FIELD:  # masking it would take long
+                    continue
                 if len(to_json(it := _tagged(value, errors or [], is_credential(name)))) <= _LONGEST_FIELD:
                     fields[name] = it
             elif name == "headers":
@@ -86,6 +88,12 @@ def _fields(given: Iterable[tuple[str, object]], errors: list[BaseException] | N
             elif _is_response(name, value):
                 fields[name] = _response(value)
     return fields
+
+
+def _length(value: Any) -> int:
+    if issubclass(type(value), (dict, list, tuple, set, frozenset)):
+        return sum(map(_length, value.items() if isinstance(value, dict) else value))
+    return len(value) if issubclass(type(value), (str, bytes)) else 0
 
 
 def _tagged(value: Any, errors: list[BaseException], is_secret: bool) -> object:
@@ -113,6 +121,7 @@ def _tagged(value: Any, errors: list[BaseException], is_secret: bool) -> object:
     for kind in tuple, set, frozenset:
         if isinstance(value, kind):
             return _tag(kind.__name__, _tagged(list(value), errors, is_secret))
+    is_secret = is_secret and not (isinstance(value, list) and are_messages(value))
     return [_item(it, errors, is_secret) for it in value] if isinstance(value, list) else tagged(value)
 
 
@@ -145,8 +154,8 @@ def _response(value: object) -> object:
 
 
 def _headers(headers: Any) -> object:
-    pairs = [(str(name), masked(str(it))) for name, it in islice(headers.items(), _MOST_HEADERS)]
-    short = [it for it in pairs if len(text := "".join(it)) <= _LONGEST_HEADER and text.isprintable()]
+    pairs = [(str(name), str(it)) for name, it in islice(headers.items(), _MOST_HEADERS)]
+    short = [(name, masked(it)) for name, it in pairs if len(text := name + it) <= _LONGEST_HEADER and text.isprintable()]
     return _tag("headers", [it for it in short if not (_CREDENTIALS.search(it[0]) or is_credential(it[0]))])
 
 

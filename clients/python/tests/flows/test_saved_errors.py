@@ -9,6 +9,7 @@ from collections import namedtuple
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from types import SimpleNamespace
+from wsgiref.headers import Headers
 
 import psycopg
 import pytest
@@ -126,6 +127,8 @@ def test_credentials_are_withheld_at_every_depth(db):
         for value in copy.api_key, copy.url, copy.nested["sent"][0]["token"], replayed(db, copy).token:
             with pytest.raises(Fail, match="credential"):
                 use(value)
+    with pytest.raises(TypeError, match="Withheld"):
+        ", ".join([copy.api_key])
 
 
 @pytest.mark.parametrize(("text", "saved"), RULES["texts"].items())
@@ -134,6 +137,20 @@ def test_credentials_in_a_text_are_masked(db, text, saved):
     error.body = text.encode()
     copy = replayed(db, error)
     assert (str(copy), copy.args, copy.body) == (saved, (saved,), saved.encode())
+
+
+def test_messages_of_validation_are_kept(db):
+    errors = {"password": RULES["messages"]}
+    copy = replayed(db, Refused(errors=errors, others=[{"auth": it} for it in RULES["no messages"]]))
+    assert copy.errors == errors and "hunter" not in repr(copy.others)
+
+
+def test_a_field_that_is_too_large_is_not_searched(db, monkeypatch):
+    searched = []
+    monkeypatch.setattr("pg_queen._saved_errors.masked", lambda text: searched.append(text) or text)
+    error = json.JSONDecodeError("no", "x" * 100_000, 0)
+    error.rows, error.headers = {"all": ["x" * 100] * 1000}, Headers([("Policy", "x" * 100_000)])
+    assert replayed(db, error).pos == 0 and 0 < len("".join(searched)) < 1000
 
 
 def test_a_credential_that_was_an_argument_is_not_in_the_message(db):

@@ -37,9 +37,11 @@ module Queen
 
       private
 
+      # The size comes first, since masking a large value takes long.
       def pack(value, longest = LONGEST, secret: false)
-        value = Credentials.withhold(value, secret)
-        StepResult.json(StepResult.pack(value) { nil }).then { _1 if Codec.generate(_1).bytesize <= longest }
+        return if Codec.generate(StepResult.json(StepResult.pack(value) { nil })).bytesize > longest
+
+        StepResult.json(StepResult.pack(Credentials.withhold(value, secret)) { nil })
       rescue StandardError, SystemStackError
         nil
       end
