@@ -1,11 +1,14 @@
 import datetime
+import json
 import os
 import subprocess
 import sys
 
 import psycopg
 import pytest
-from kombu import Connection
+from kombu import Connection, Queue, serialization
+from kombu.exceptions import ContentDisallowed
+from kombu.utils import json as kombu_json
 from shop import make_app, sql
 from workers import job_of, jobs, unique
 
@@ -210,3 +213,41 @@ def test_a_bad_key_leaves_the_transaction_alone_and_priorities_may_be_names(app,
             app.send_task("add", queue=queue, key="")
         app.send_task("add", queue=queue, priority="high")
     assert [job["priority"] for job in jobs(queue)] == ["high"]
+
+
+@pytest.mark.parametrize(
+    ("body", "is_readable"),
+    [
+        (' [\n["], {"],{"b":{}} ,{}] ', True),
+        ('[["\\u00e9"], {}, {}]', True),
+        ("[[], {}, {}] 1", False),
+        ("[[], {}, {}, 1]", False),
+        ("[[] {}, {}]", False),
+        ("[{}, {}, {}]", False),
+    ],
+)
+def test_only_a_body_of_celerys_shape_is_taken_apart(queue, body, is_readable):
+    with Connection("queen://") as conn, conn.SimpleQueue(queue) as simple:
+        simple.put(body, headers={"task": "add", "id": "1"}, content_type="application/json", content_encoding="utf-8")
+        assert ("body" not in jobs(queue)[0]["message"]) == is_readable
+        message = simple.get_nowait()
+        assert message.payload[:2] == json.loads(body)[:2] if is_readable else message.body == body.encode()
+
+
+def test_a_task_is_decoded_as_kombu_would(app, queue):
+    def received(value, accept="json"):
+        app.send_task("show", [value], queue=queue)
+        with Connection("queen://") as conn:
+            return Queue(queue)(conn).get(no_ack=True, accept=[accept])
+
+    message = received(datetime.datetime(2030, 1, 2))
+    assert message.payload == kombu_json.loads(message.body)
+    (message := received(1)).body = b"[2]"
+    assert message.payload == [2]
+    with pytest.raises(ContentDisallowed):
+        received(1, accept="pickle").decode()
+    serialization.register("json", kombu_json.dumps, lambda text: "its own", "application/json")
+    try:
+        assert received(1).payload == "its own"
+    finally:
+        serialization.register_json()

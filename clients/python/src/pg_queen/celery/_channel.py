@@ -14,8 +14,10 @@ from typing import Any, NamedTuple, Protocol
 import kombu.message
 from celery import signals
 from celery.exceptions import NotRegistered
+from kombu import serialization
 from kombu.exceptions import ChannelError, OperationalError
 from kombu.transport.base import StdChannel, to_rabbitmq_queue_arguments
+from kombu.utils import json as kombu_json
 
 from .._verdicts import Postpone, Retry
 from ..errors import DecodeError, NotAllowed, describe, storable
@@ -87,11 +89,16 @@ class Message(kombu.message.Message):
             headers=parts.headers,
             postencode="utf-8",
         )
+        self._known, self._known_body = parts.decoded, self.body
         if self.errors:
             self.decode_error = self.errors[0][1]
 
     def decode(self) -> Any:
         try:
+            decoders = getattr(serialization.registry, "_decoders", {})  # an application may register its own
+            if self._known and self.body is self._known_body and decoders.get(self.content_type) is kombu_json.loads:
+                serialization.loads(b"", self.content_type, self.content_encoding, accept=self.accept)  # may refuse it
+                return self._known
             return super().decode()
         except Exception as error:
             self.decode_error = error

@@ -38,9 +38,11 @@ _TASK_DEFAULTS: dict[str, Any] = {
     "timelimit": [None, None],
 }
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
+_SEPARATOR = re.compile(r"\s*(.?)\s*")
 _CHANGED_NUMBER = re.compile(r"NaN|Infinity|e\+|-0\.0")
 # A job that was added in SQL can have numbers that no float holds. They reach the task as kombu carries a Decimal.
 _for_kombu = json.JSONEncoder(default=kombu_json.JSONEncoder().default).encode
+_plain_json = json.JSONEncoder(check_circular=False).encode
 
 
 class NoPriority(int):
@@ -60,6 +62,8 @@ class Parts:
     routing_key: str = ""
     # The queues that get it as a job. Those that also listen to the exchange's log must skip it there.
     jobs_in: Sequence[str] = ()
+    # What kombu's own decoder would make of a task's body, if that is known.
+    decoded: list[Any] | None = None
 
     @property
     def is_task(self) -> bool:
@@ -87,8 +91,27 @@ def _no_constant(text: str) -> float:
     raise ValueError(text)
 
 
-def _as_jsonb(parts: Parts) -> tuple[Any, list[list[str]]] | None:
-    """Returns the body and the key orders that jsonb would forget, or None if it would change anything else."""
+def _task_body(decoder: json.JSONDecoder, text: str) -> tuple[list[Any], str]:
+    """Also returns the arguments as members of an object, so that they need not be encoded again."""
+    values, texts, end = [], [], 0
+    for separator, kind in (("[", list), (",", dict), (",", dict)):
+        if not (found := _SEPARATOR.match(text, end)) or found[1] != separator:
+            raise ValueError(separator)
+        value, end = decoder.raw_decode(text, found.end())
+        if not isinstance(value, kind):
+            raise ValueError(kind)
+        values.append(value)
+        texts.append(text[found.end() : end])
+    if text[end:].strip() != "]":
+        raise ValueError("]")
+    return values, f'"args": {texts[0]}, "kwargs": {texts[1]}'
+
+
+def _as_jsonb(parts: Parts) -> tuple[Any, list[list[str]], str] | None:
+    """Returns the body, the key orders that jsonb would forget, and a task's arguments if their text can be used.
+
+    Returns None if jsonb would change anything else.
+    """
     if parts.content_type != _JSON or parts.headers.get("compression"):
         return None
     objects: list[dict[str, Any]] = []
@@ -99,20 +122,22 @@ def _as_jsonb(parts: Parts) -> tuple[Any, list[list[str]]] | None:
 
     try:
         text = parts.body if isinstance(parts.body, str) else parts.body.decode()
-        value = json.loads(text, object_hook=note, parse_float=_exact_float, parse_constant=_no_constant)
-        if ("\\u" in text or not text.isascii()) and _is_refused(to_json(value)):
-            return None
+        decoder = json.JSONDecoder(object_hook=note, parse_float=_exact_float, parse_constant=_no_constant)
+        value, arguments = _task_body(decoder, text) if parts.is_task else (decoder.decode(text), "")
+        if "\\u" in text or not text.isascii():
+            arguments = ""  # a database in SQL_ASCII refuses the escapes
+            if _is_refused(to_json(value)):
+                return None
     except (ValueError, RecursionError):
         return None
     if parts.is_task:
-        if not (isinstance(value, list) and [type(part) for part in value] == [list, dict, dict]):
-            return None
         objects.pop()  # the canvas, whose order means nothing
     orders: dict[frozenset[str], list[str]] = {}
     for keys in map(list, dict.fromkeys(map(tuple, objects))):
         if len(keys) > 1 and orders.setdefault(frozenset(keys), keys) != keys:
             return None
-    return value, [keys for keys in orders.values() if keys != sorted(keys, key=lambda key: (len(key.encode()), key))]
+    changed = [keys for keys in orders.values() if keys != sorted(keys, key=lambda key: (len(key.encode()), key))]
+    return value, changed, arguments
 
 
 def _base64(parts: Parts) -> str:
@@ -165,7 +190,7 @@ def encode(parts: Parts, options: dict[str, Any], codec: Codec | None) -> str:
     outer = {name: headers.pop(name) for name in _TRACE_HEADERS if isinstance(headers.get(name), str)}
     if RESULTS_HEADER in headers:
         outer[RESULTS_HEADER] = headers.pop(RESULTS_HEADER)
-    body, orders = (readable := _as_jsonb(parts)) or (None, [])
+    body, orders, arguments = (readable := _as_jsonb(parts)) or (None, [], "")
     if isinstance(job_type := _type_of(parts, body), str):
         outer[TYPE_HEADER] = job_type
     envelope: dict[str, Any] = {"exchange": parts.exchange, "routing_key": parts.routing_key}
@@ -187,10 +212,14 @@ def encode(parts: Parts, options: dict[str, Any], codec: Codec | None) -> str:
     envelope.update(headers=headers, properties=parts.properties)
     if codec is not None and _seal(codec, job, envelope) and parts.is_task:
         outer["celery_task_id"] = parts.headers["id"]  # revocations and searches go by it
+        arguments = ""
+    elif arguments:
+        del job["message"]["args"], job["message"]["kwargs"]
     try:
         rest = kombu_json.dumps(envelope, ensure_ascii=False)
+        start = f"{to_json(job)[:-2]}, {arguments}}}" if arguments else to_json(job)[:-1]  # the message comes last
         # The envelope may need kombu's encoder, so its text is spliced in where the 0 and the closing braces are.
-        start = to_json(job)[:-1] + ', "headers": ' + to_json({**outer, "kombu": 0})[:-2]
+        start += ', "headers": ' + to_json({**outer, "kombu": 0})[:-2]
     except (TypeError, ValueError) as error:
         raise EncodeError(f"the headers and options of a message must be JSON: {error}") from error
     if _is_refused(start):
@@ -213,10 +242,10 @@ def without_retries(job: Job) -> str:
 def _loads(text: str, key_order: list[list[str]] | None) -> Any:
     if not key_order:
         return from_json(text)
-    orders = {frozenset(keys): keys for keys in key_order}
+    orders = {frozenset(keys): dict.fromkeys(keys) for keys in key_order}
 
     def reorder(value: dict[str, Any]) -> dict[str, Any]:
-        return {key: value[key] for key in orders.get(frozenset(value), value)}
+        return order | value if (order := orders.get(frozenset(value))) else value
 
     return json.loads(text, object_hook=reorder, parse_float=exact_number)
 
@@ -297,11 +326,16 @@ def _read_task(message: dict[str, Any], parts: Parts, default_id: str) -> None:
     args, kwargs = message.get("args", []), message.get("kwargs", {})
     if not isinstance(args, list) or not isinstance(kwargs, dict):
         raise ValueError('"args" must be an array, and "kwargs" an object')
-    parts.body = _for_kombu([args, kwargs, {**_EMPTY_CANVAS, **message.get("canvas", {})}])
+    body: Any = [args, kwargs, {**_EMPTY_CANVAS, **message.get("canvas", {})}]
+    try:
+        parts.body = _plain_json(body)
+        parts.decoded = None if "__" in parts.body else body  # kombu marks its own types with such keys
+    except TypeError:
+        parts.body = _for_kombu(body)
     parts.content_type, parts.content_encoding = _JSON, "utf-8"
     parts.headers.pop("compression", None)
     if parts.headers["task"] == JOIN_TASK:
         # The worker may not accept JSON.
-        body: Any = [*args, message["members"]], {}, _EMPTY_CANVAS
+        body, parts.decoded = ([*args, message["members"]], {}, _EMPTY_CANVAS), None
         parts.content_type, parts.content_encoding, parts.body = serialization.dumps(body, message["serializer"])
         parts.headers.update(argsrepr="()", kwargsrepr="{}")
