@@ -155,7 +155,7 @@ def _response(value: object) -> object:
 
 def _headers(headers: Any) -> object:
     pairs = [(str(name), str(it)) for name, it in islice(headers.items(), _MOST_HEADERS)]
-    short = [(name, masked(it)) for name, it in pairs if len(text := name + it) <= _LONGEST_HEADER and text.isprintable()]
+    short = [(key, masked(it)) for key, it in pairs if len(key + it) <= _LONGEST_HEADER and (key + it).isprintable()]
     return _tag("headers", [it for it in short if not (_CREDENTIALS.search(it[0]) or is_credential(it[0]))])
 
 
