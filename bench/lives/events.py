@@ -46,4 +46,4 @@ def run() -> None:
                 ([name, *(results[step][name].median for step in ("add", "consume", "clean up", "all")),
                   cost["PgQ"] / cost[name], results["wal"][name].median] for name in sides))
     print_bar(f"{OWN} against PgQ", cost["PgQ"] / cost[f"queen, {OWN}"], at_least=0.12)
-    print_bar(f"{SHARED} against PgQ", cost["PgQ"] / cost[f"queen, {SHARED}"], at_least=1.2)
+    print_bar(f"{SHARED} against PgQ", cost["PgQ"] / cost[f"queen, {SHARED}"], at_least=2)
