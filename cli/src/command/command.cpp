@@ -4,6 +4,7 @@
 #include "command/command.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <getopt.h>
 #include <unistd.h>
 
