@@ -97,11 +97,12 @@ def _task_body(decoder: json.JSONDecoder, text: str) -> tuple[list[Any], str]:
     for separator, kind in (("[", list), (",", dict), (",", dict)):
         if not (found := _SEPARATOR.match(text, end)) or found[1] != separator:
             raise ValueError(separator)
-        value, end = decoder.raw_decode(text, found.end())
+        start = found.end()
+        value, end = decoder.raw_decode(text, start)
         if not isinstance(value, kind):
             raise ValueError(kind)
         values.append(value)
-        texts.append(text[found.end() : end])
+        texts.append(text[start:end])
     if text[end:].strip() != "]":
         raise ValueError("]")
     return values, f'"args": {texts[0]}, "kwargs": {texts[1]}'
