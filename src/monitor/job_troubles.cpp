@@ -95,20 +95,16 @@ note_running(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, Timest
 
 /*
  * A job that comes back soon polls for something, and nothing limits that. One that is put off for long has a plan, and
- * one that has long been due lacks a consumer. In a flow, the error may be from before a wait.
+ * one that has long been due lacks a consumer.
  */
 void
 note_postponed(JobTroubles *troubles, TupleTableSlot *slot, TimestampTz now, MemoryContext per_job)
 {
 	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
 	const TimestampTz visible_at = slot_int8(slot, message_col_visible_at);
-	MessageRow row;
 
-	if (slot_attisnull(slot, message_col_last_error + 1) || enqueued_at > now - long_postponed ||
-		visible_at > now + long_postponed || visible_at < now - long_postponed)
-		return;
-	message_row_read(slot, &row);
-	if ((row.flow & flow_has_steps) == 0)
+	if (!slot_attisnull(slot, message_col_last_error + 1) && !awaits_step(slot) &&
+		enqueued_at <= now - long_postponed && visible_at <= now + long_postponed && visible_at > now - long_postponed)
 		add_with_error(&troubles->put_off, slot, now - enqueued_at, per_job);
 }
 

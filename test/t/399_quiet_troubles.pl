@@ -80,11 +80,13 @@ is(problems('posts'), '', 'a job that is put off for a day is none');
 
 sql(q{SELECT queen.enqueue('woken', '1', dedup_key => 'k')});
 sql(q{SELECT queen.retry(message_id, receipt, '0', 'busy') FROM queen.dequeue('woken')});
-sql(q{SELECT queen.await_step(message_id, receipt, 'approval') FROM queen.dequeue('woken')});
+advance_clock(1);
+is(sql(q{SELECT (queen.await_step(message_id, receipt, 'approval')).outcome FROM queen.dequeue('woken')}), 'waiting', 'a job waits after an error');
 sql(q{SELECT queen.enqueue('left', '1')});
 report($worker, [ { %{ (on('postpone', take($worker, 'left', 1)))[0] }, delay => 1, error => 'busy' } ]);
-advance_clock(1300);
 sql(q{SELECT queen.signal_by_key('woken', 'k', 'approval')});
+wait_for_sql($node, q{SELECT state <> 'waiting' FROM queen.list_jobs('woken')}, 'the job to wake');
+advance_clock(1300);
 unlike(problems('woken'), qr/postponed_jobs/, 'nor is one that has waited for a signal since its error');
 unlike(problems('left'), qr/postponed_jobs/, 'nor one that no consumer has taken since');
 
