@@ -6,6 +6,8 @@
  */
 #include "monitor/collector.h"
 
+#include <utility>
+
 #include "handlers/handler_rows.h"
 #include "limits/admission.h"
 #include "monitor/published.h"
@@ -24,7 +26,18 @@ namespace
 /* The keeper's collections use at most one part in so many of a core. Waits for locks or the disk do not count. */
 constexpr int64 collect_share = 10;
 
-constinit bool has_collected = false; /* this keeper */
+/* A collection is renewed so often in a row, because some changes are never reported, such as COMMIT PREPARED. */
+constexpr int max_renewals = 3;
+
+/* This keeper's last collection. */
+struct LastCollection
+{
+	int64 began;			/* by monotonic_now(); 0: there is none */
+	TimestampTz true_until; /* unless the tables change */
+	int renewals;
+};
+
+constinit LastCollection last_collection = {};
 
 /* Both clocks at the start of a collection. */
 struct CollectionStart
@@ -123,8 +136,21 @@ foresee_changes(const Collection &collection)
 		foresee_trend(collection.queues.items[group.queue], group.gauges, group.trend, collection.now);
 }
 
-/* A session leaves no work for later collections, and the keeper need not rest after it. */
-void
+/* A large database keeps its keeper when it is idle, and each collection would read all its queues in vain. */
+bool
+can_renew()
+{
+	/* the last change may be a second later than used_at */
+	return agenda_is_idle() && last_collection.began > agenda_here()->used_at + USECS_PER_SEC &&
+		   GetCurrentTimestamp() < last_collection.true_until && last_collection.renewals < max_renewals &&
+		   !tables_are_subscribed();
+}
+
+/*
+ * A session leaves no work for later collections, and the keeper need not rest after it. Returns false if some counts
+ * are from earlier collections.
+ */
+bool
 run(bool in_session, const CollectionStart &start)
 {
 	Collection collection = {};
@@ -145,7 +171,9 @@ run(bool in_session, const CollectionStart &start)
 	collection.queues.sort_by(&QueueState::queue_id);
 	work_states_collect(&collection, snapshot, in_session);
 	log_states_collect(&collection, snapshot);
-	side_counts_collect(&collection, snapshot, in_session);
+
+	const bool is_whole = side_counts_collect(&collection, snapshot, in_session);
+
 	mark_handlers(&collection);
 	UnregisterSnapshot(snapshot);
 	for (QueueState &queue : collection.queues)
@@ -155,6 +183,7 @@ run(bool in_session, const CollectionStart &start)
 	demand_collect(&collection);
 	foresee_changes(collection);
 	publish_collection({own_install_id(), start.at, in_session ? 0 : rest_after(start)}, &collection, collected);
+	return is_whole;
 }
 
 } // namespace
@@ -166,9 +195,21 @@ collect(bool (*is_expected)(const ErrorData *error))
 	const MemoryContext caller = CurrentMemoryContext;
 	const Oid install_id = own_install_id();
 
+	if (can_renew())
+	{
+		last_collection.renewals++;
+		return published_renew();
+	}
+
+	/* an error counts as a change, after which the earlier foresight is of no use */
+	TimestampTz &foreseen = agenda_foreseen[(int) Chore::statistics];
+	const TimestampTz earlier = std::exchange(foreseen, DT_NOEND);
+
 	PG_TRY();
 	{
-		run(false, start);
+		const bool is_whole = run(false, start);
+
+		last_collection = {start.at, is_whole ? foreseen : DT_NOBEGIN};
 	}
 	PG_CATCH();
 	{
@@ -182,7 +223,7 @@ collect(bool (*is_expected)(const ErrorData *error))
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
-	has_collected = true;
+	agenda_foresee(Chore::statistics, earlier);
 }
 
 int64
@@ -197,6 +238,7 @@ int64
 collect_due()
 {
 	const int64 interval = (int64) setting_collect_interval * USECS_PER_SEC;
+	const bool has_collected = last_collection.began != 0;
 	CollectorRecord record;
 
 	if (interval == 0)
@@ -234,7 +276,7 @@ SQL_FUNCTION(queen_collect)
 	/* nothing keeps a session's caches up to date, and a failed call may have left some */
 	log_states_forget();
 	side_counts_forget();
-	run(true, start);
+	(void) run(true, start);
 	log_states_forget();
 	side_counts_forget();
 	(void) published_record(own_install_id(), &record);

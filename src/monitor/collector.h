@@ -11,7 +11,7 @@ namespace queen
 
 /*
  * Collect, in a transaction that has written nothing. Raises (QN004 for wrong counts), after recording the failure
- * unless is_expected says that it is none.
+ * unless is_expected says that it is none. If nothing can have changed, the last collection is only renewed.
  */
 void collect(bool (*is_expected)(const ErrorData *error));
 

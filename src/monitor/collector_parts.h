@@ -50,9 +50,9 @@ bool side_counts_step();
 
 /*
  * Continue counting, and fill in the last complete counts. Unless `whole` is set, the work is bounded: a small table
- * is counted in each collection, and a large one over several. Raises.
+ * is counted in each collection, and a large one over several. Returns false in that case. Raises.
  */
-void side_counts_collect(Collection *collection, Snapshot snapshot, bool whole);
+bool side_counts_collect(Collection *collection, Snapshot snapshot, bool whole);
 
 /* Free the memory. Never raises. */
 void side_counts_forget();

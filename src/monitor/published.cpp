@@ -315,6 +315,15 @@ publish_collection(const CollectorAttempt &attempt, const Collection *collection
 }
 
 void
+published_renew()
+{
+	with_slot(MyDatabaseId, LW_EXCLUSIVE, [](PublishedSlot *slot) {
+		slot->record.attempted = slot->record.collected = monotonic_now();
+		slot->record.collected_at = GetCurrentTimestamp();
+	});
+}
+
+void
 published_failure(const CollectorAttempt &attempt, const ErrorData *error)
 {
 	if (PublishedSlot *slot = lock_and_enter(attempt.install_id))

@@ -22,7 +22,7 @@ namespace queen
  */
 struct CollectorRecord
 {
-	int64 attempted; /* last_attempt by monotonic_now() */
+	int64 attempted; /* last_attempt, or the last renewal, by monotonic_now() */
 	int64 collected; /* collected_at by monotonic_now() */
 	bool failing;	 /* the last attempt failed */
 	int64 attempts;
@@ -56,6 +56,9 @@ extern const SharedPart published_shared_part;
  * newest first.
  */
 void publish_collection(const CollectorAttempt &attempt, const Collection *collection, int64 collected);
+
+/* The last collection is still true, so it describes the present. This counts as no attempt. */
+void published_renew();
 
 /* Record a failure; the last collection stays. */
 void published_failure(const CollectorAttempt &attempt, const ErrorData *error);

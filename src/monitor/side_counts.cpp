@@ -211,7 +211,7 @@ side_counts_step()
 	return more;
 }
 
-void
+bool
 side_counts_collect(Collection *collection, Snapshot snapshot, bool whole)
 {
 	for (Counter &counter : counters)
@@ -223,6 +223,8 @@ side_counts_collect(Collection *collection, Snapshot snapshot, bool whole)
 		/* timers, and the dead letters of timers that found no queue, belong to the queue that has the name now */
 		add_side_count(&queue, key_of_name(&queue.tenant, name_from_cstring(queue.name)));
 	}
+	return std::ranges::all_of(counters,
+							   [&](const Counter &counter) { return counter.counted_from >= collection->now; });
 }
 
 void

@@ -126,9 +126,19 @@ queue_find_by_log(int64 log_id, QueueRow *row)
 }
 
 bool
-queue_find_from(int64 queue_id, QueueRow *row)
+queue_find_from(int64 queue_id, QueueRow *row, bool skips_logs)
 {
-	return find_by(QueueIndex::by_id, {{key_from, queue_id}}, row);
+	IndexScan scan;
+	bool found = false;
+
+	index_scan_open(&scan, Table::queues, {queue_col_id + 1}, AccessShareLock);
+	index_scan_start(&scan, {{key_from, queue_id}});
+	while (!found && index_scan_next(&scan))
+		found = !skips_logs || varlena_bytes(slot_datum(scan.slot, queue_col_kind)) == "work";
+	if (found)
+		queue_row_from_slot(scan.slot, row);
+	index_scan_close(&scan);
+	return found;
 }
 
 void

@@ -51,7 +51,7 @@ bool queue_find_by_id(int64 queue_id, QueueRow *row);
 bool queue_find_by_log(int64 log_id, QueueRow *row);
 
 /* Likewise, find the first queue of any tenant whose id is at least queue_id. */
-bool queue_find_from(int64 queue_id, QueueRow *row);
+bool queue_find_from(int64 queue_id, QueueRow *row, bool skips_logs = false);
 
 /* Call fn for each queue of any tenant that the snapshot sees, in no order. */
 void queues_each(Snapshot snapshot, FunctionRef<void(const QueueRow *row)> fn);

@@ -426,7 +426,7 @@ exhausted_bury_step(BurialPosition *at, TimestampTz began)
 		pass.warned = false;
 	for (; step.looks < max_looks; step.looks += 2 * burial_stretches)
 	{
-		if (!queue_find_from(at->queue_id, &queue))
+		if (!queue_find_from(at->queue_id, &queue, true))
 		{
 			settle_keyed_rollbacks(0);
 			return false;
