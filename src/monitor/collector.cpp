@@ -26,7 +26,7 @@ namespace
 /* The keeper's collections use at most one part in so many of a core. Waits for locks or the disk do not count. */
 constexpr int64 collect_share = 10;
 
-/* A collection is renewed so often in a row, because some changes are never reported, such as COMMIT PREPARED. */
+/* A collection is renewed so often in a row, because some changes are neither reported nor foreseen. */
 constexpr int max_renewals = 3;
 
 /* This keeper's last collection. */
@@ -143,7 +143,7 @@ can_renew()
 	/* the last change may be a second later than used_at */
 	return agenda_is_idle() && last_collection.began > agenda_here()->used_at + USECS_PER_SEC &&
 		   GetCurrentTimestamp() < last_collection.true_until && last_collection.renewals < max_renewals &&
-		   !tables_are_subscribed();
+		   !tables_are_subscribed() && !log_states_have_moved();
 }
 
 /*

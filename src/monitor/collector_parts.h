@@ -40,6 +40,9 @@ bool log_states_walk();
 /* Fill in the gauges of log queues, and add their groups. Raises. */
 void log_states_collect(Collection *collection, Snapshot snapshot);
 
+/* Read the next partitions in rotation. Returns whether any differs from the last collection. Raises. */
+bool log_states_have_moved();
+
 /* Free what was cached for the next collection. Never raises. */
 void log_states_forget();
 

@@ -547,6 +547,17 @@ log_states_collect(Collection *collection, Snapshot snapshot)
 	pass.logs.destroy();
 }
 
+bool
+log_states_have_moved()
+{
+	Snapshot snapshot = register_latest_snapshot();
+	uint64 ends;
+
+	(void) partition_watch_refresh(snapshot, &ends);
+	UnregisterSnapshot(snapshot);
+	return ends != cache.inputs.ends;
+}
+
 void
 log_states_forget()
 {

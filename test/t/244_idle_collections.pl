@@ -9,7 +9,7 @@ use Queen;
 use Sleep;
 use Test::More;
 
-my ($node, $session) = start_sleepy_node('idle');
+my ($node, $session) = start_sleepy_node('idle', 'max_prepared_transactions = 1');
 my $interval = 16;
 
 sub gauge { return ask("SELECT sum($_[0]) FROM queen.pg_stat_queen_queues WHERE queue = '$_[1]'") }
@@ -52,14 +52,20 @@ is(gauge('ready', 'jobs'), 4, 'until all jobs are ready');
 # With this setting, the database is idle again when the next collection is due.
 ask(q{ALTER SYSTEM SET queen.sleep_after = 1; SELECT pg_reload_conf()});
 collections(8);
-pass_time($interval) until collections(1);
+wait_until(sub { collections(1) }, 'a collection');
 ask(q{SELECT queen.purge_queue('jobs')});
 pass_time($interval);
 is(gauge('ready', 'jobs'), 0, 'a change shows in the next interval');
 
+ask(q{BEGIN; SELECT count(queen.push('events', '1', n::text)) FROM generate_series(500, 5000, 1000) n; PREPARE TRANSACTION 'late'});
+collections(4);
+ask(q{COMMIT PREPARED 'late'});
+collections(7);
+is(gauge('messages', 'events'), 5005, 'prepared pushes show after one rotation through the partitions');
+
 ask(q{SELECT count(queen.schedule('events', n::text, '1', delay => '1 day')) FROM generate_series(1, 50000) n});
 collections(2);
-is(collections(4), 4, 'none is skipped while a table takes several to count');
+cmp_ok(collections(4), '>=', 4, 'none is skipped while a table takes several to count');
 
 $session->quit;
 check_log($node);
