@@ -12,7 +12,7 @@ find "$copy" -mindepth 1 -maxdepth 1 ! -name build -exec rm -rf {} +
 copy_checkout "$copy"
 [ ! -d "$TOP/build/unpacked" ] || [ -e "$copy/build/unpacked" ] || cp -a "$TOP/build/unpacked" "$copy/build/"
 
-[ -n "${SUITES:-}${TESTS:-}" ] || export SUITES="build regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long"
+[ -n "${SUITES:-}${TESTS:-}" ] || export SUITES="build regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long tap_release"
 if [ -n "${VALGRIND:-}" ]; then
 	export PG_TEST_TIMEOUT_DEFAULT=${PG_TEST_TIMEOUT_DEFAULT:-1800} SUITE_TIMEOUT=${SUITE_TIMEOUT:-86400} PROVE_JOBS=${PROVE_JOBS:-$JOBS}
 	export PGCTLTIMEOUT=$PG_TEST_TIMEOUT_DEFAULT PGISOLATIONTIMEOUT=$PG_TEST_TIMEOUT_DEFAULT LANES=${LANES:-1}

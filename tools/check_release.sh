@@ -35,7 +35,7 @@ unset PARTS SUITES TESTS WITHOUT MAKEFLAGS MFLAGS MAKELEVEL PG_CONFIG PG_MAJOR
 mkdir -p build
 [ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian cross release || true
 
-of_servers="build symbols regress regress_hotlist isolation isolation_hotlist tap tap_more tap_long cli docs docs_pooled client_python conformance exports soak"
+of_servers="build symbols regress regress_hotlist isolation isolation_hotlist tap tap_more tap_long tap_release cli docs docs_pooled client_python conformance exports soak"
 of_systems="build unit cli_more pages monitoring conformance_more client_python_more client_celery client_django client_node client_ruby client_go"
 
 on_version() { env CLI_SANITIZE=no QUEEN_DUMPS=build/versions/dumps SUITES="$2" tools/versions.sh "$1"; }
@@ -46,7 +46,7 @@ for name in $chosen; do
 	case $name in
 		1?) part "PostgreSQL $name" on_version "$name" "$of_servers" ;;
 		trixie) CI=true part "Debian 13" on_version 17 "$of_systems" ;;
-		assert) part "a server with assertions" with_assertions regress isolation regress_hotlist isolation_hotlist tap tap_long ;;
+		assert) part "a server with assertions" with_assertions regress isolation regress_hotlist isolation_hotlist tap tap_long tap_release ;;
 		assert_more) part "assertions, the other TAP tests" with_assertions tap_more ;;
 		sanitizers)
 			part sanitizers suites "${release_suites[$name]}" cli_more

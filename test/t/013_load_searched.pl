@@ -1,5 +1,6 @@
 # The random load once more on a server where queen is not preloaded: every append searches its partition's newest segment.
 # tier: long
+# suite: tap_release
 use strict;
 use warnings;
 

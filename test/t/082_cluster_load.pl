@@ -1,5 +1,6 @@
 # Several servers: see test/cluster/load.py, which prints TAP.
 # tier: long
+# suite: tap_release
 use strict;
 use warnings;
 
